@@ -10,7 +10,7 @@ use module_api::Failure;
 pub(crate) enum Error {
     #[error(transparent)]
     Argument(#[from] arguments::Error),
-    /// The same text as the server's own error.
+    /// The keys are in different cluster slots. The text matches the server's own error.
     #[error("CROSSSLOT Keys in request don't hash to the same slot")]
     CrossSlot,
     #[error("NOTHELD the token does not hold this lock")]
@@ -21,20 +21,20 @@ pub(crate) enum Error {
     Unguardable(Printable, &'static str),
     #[error("ERR command '{0}' failed, and the server does not say why")]
     Unanswered(Printable),
-    /// A guarded command's error, passed on with its code.
+    /// The error of a command that ran under `LOCK.GUARD`, forwarded with its error code.
     #[error("{0}")]
     OfServer(String),
-    /// The same text as the server's own error.
+    /// Memory is full. The text matches the server's own error.
     #[error("OOM command not allowed when used memory > 'maxmemory'.")]
     OutOfMemory,
-    /// The same text as the server's own error, which makes clients look for the primary.
+    /// This server is a replica. The text matches the server's own error, so that clients look for the primary.
     #[error("READONLY You can't write against a read only replica.")]
     ReadOnly,
     #[error("ERR unknown message '{0}'")]
     UnknownMessage(Printable),
     #[error("ERR {0} is ahead of the clock of this server by more than a day")]
     TokenAhead(&'static str),
-    /// Client packages read the limit from this text.
+    /// The TTL exceeds `lock.quorum-max-ttl`. Client libraries parse the maximum TTL from this message.
     #[error("ERR ttl is longer than lock.quorum-max-ttl allows: {0} ms")]
     TtlOverMax(u64),
     #[error(

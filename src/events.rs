@@ -8,9 +8,10 @@ use std::ffi::CStr;
 ///
 /// Some servers cannot unsubscribe from keyspace events. There the subscription stays, and unneeded events are ignored.
 ///
-/// Some Valkey versions leave the client in the database of an event that a module receives. A `MOVE`, or a `COPY` to
-/// another database, is then replicated in the wrong database and lost. On those versions the module uses `Topic::Keys`
-/// instead, which reports removed and overwritten keys, but not TTL changes.
+/// When some Valkey versions deliver a keyspace event to a module, they switch the client to the event's database and
+/// do not switch it back. A `MOVE`, or a `COPY` to another database, is then replicated in the wrong database and lost.
+/// On those versions the module uses `Topic::Keys` instead, which reports removed and overwritten keys, but not TTL
+/// changes.
 pub(crate) struct Subscriptions {
     /// Events that can free a lock or change its TTL.
     locks: Subscription,
@@ -20,7 +21,8 @@ pub(crate) struct Subscriptions {
     changes: Subscription,
     /// Each iteration of the event loop.
     sleeps: Subscription,
-    /// Whether this Valkey version has the wrong-database bug, so that `changes` replaces most keyspace events.
+    /// Whether this Valkey version leaves a client in the wrong database after a module receives a keyspace event. If
+    /// so, the `changes` subscription is used instead of most keyspace events.
     pub(crate) has_event_db_bug: bool,
 }
 
@@ -28,13 +30,14 @@ pub(crate) struct Subscriptions {
 #[derive(Clone, Copy)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Needs {
-    /// Waiters or quorum votes depend on changes to lock keys.
+    /// Whether key changes must be reported, because there are waiters or active quorum votes.
     pub(crate) changes: bool,
-    /// Watchdog leases or `QUEUE` waiters depend on open connections.
+    /// Whether disconnects must be reported, because `WATCHDOG` leases or `QUEUE` waiters depend on their connections.
     pub(crate) clients: bool,
-    /// Grant messages are waiting for the AOF to be written.
+    /// Whether the before-sleep event is needed, because Pub/Sub messages that announce grants are held back until the
+    /// AOF is written.
     pub(crate) sleeps: bool,
-    /// Locks can be evicted.
+    /// Whether evictions must be reported, because `maxmemory-policy` can evict locks.
     pub(crate) evictions: bool,
 }
 
@@ -68,7 +71,8 @@ const LOCKS: [Topic; 4] = [
     Topic::Slots,
 ];
 
-/// Like `LOCKS`, but only with sorted set events, which always occur in the client's own database.
+/// Replaces `LOCKS` on Valkey versions where a keyspace event can leave the client in the wrong database. The only
+/// keyspace events here are those of sorted sets, which always occur in the client's own database.
 const LOCKS_WITH_EVENT_DB_BUG: [Topic; 4] = [
     Topic::KeyEvents(&[EventClass::SortedSet]),
     Topic::Flushes,
@@ -77,7 +81,8 @@ const LOCKS_WITH_EVENT_DB_BUG: [Topic; 4] = [
 ];
 
 /// The event classes that can remove a lock or change its deadline. Sorted sets are included because `ZREM` can remove
-/// a share. Strings are not: a lock overwritten by `SET` is still held, and a new TTL also emits a generic event.
+/// a holder of a shared lock. String events are not needed: a lock overwritten by `SET` is still held, and a new TTL
+/// also emits a generic event.
 const CLASSES: [EventClass; 5] = [
     EventClass::Generic,
     EventClass::Expired,
@@ -86,10 +91,11 @@ const CLASSES: [EventClass; 5] = [
     EventClass::TypeChanged,
 ];
 
-/// The first Valkey version with the wrong-database bug, and the first without it (valkey#4024).
+/// The first Valkey version in which a keyspace event can leave the client in the wrong database, and the version that
+/// fixed the bug (valkey#4024).
 const WITH_EVENT_DB_BUG: [[u32; 3]; 2] = [[8, 1, 0], [9, 1, 2]];
 
-/// Whether Valkey `major.minor.patch` has the wrong-database bug.
+/// Whether a Valkey version, given as `major.minor.patch`, is in the range `WITH_EVENT_DB_BUG`.
 fn has_event_db_bug(version: &str) -> bool {
     let mut parts = version.split('.').map(|part| part.parse().unwrap_or(0));
     let version = [(); 3].map(|()| parts.next().unwrap_or(0));
@@ -98,7 +104,8 @@ fn has_event_db_bug(version: &str) -> bool {
 }
 
 impl Subscriptions {
-    /// Subscribes to the permanent topics, and enables the Valkey workaround if needed.
+    /// Subscribes to the topics in `ALWAYS`. On a Valkey version in `WITH_EVENT_DB_BUG`, also selects the topics that
+    /// avoid its bug.
     pub(crate) fn begin<M: Module>(&mut self, ctx: Context<'_>) -> Result<(), String> {
         let version = ctx.info(c"server", c"valkey_version");
         if version.is_some_and(|version| has_event_db_bug(&version)) {

@@ -5,15 +5,15 @@ use arguments::Printable;
 use foldhash::HashMap;
 use module_api::{Arg, Args, Context, Module, Value, call, is_valkey};
 
-/// The guard's own name, for rejecting nested guards.
+/// The name of `LOCK.GUARD` itself, which must not be nested.
 const GUARD: &[u8] = b"LOCK.GUARD";
 
-/// A cache of guardable commands, keyed by the name as the client spelled it. `COMMAND INFO` takes longer than most
-/// guarded commands.
+/// A cache of the commands that may run under `LOCK.GUARD`, keyed by the name as the client spelled it. It avoids
+/// repeated calls of `COMMAND INFO`, which takes longer than most of those commands.
 #[derive(Default)]
 pub(crate) struct Guardable(HashMap<Vec<u8>, Guarded>);
 
-/// The cached properties of a guardable command.
+/// The cached properties of a command that may run under `LOCK.GUARD`.
 #[derive(Clone, Copy)]
 pub(crate) struct Guarded {
     /// Whether the command has the `denyoom` flag.
@@ -60,7 +60,8 @@ impl Guardable {
         Ok(guarded)
     }
 
-    /// Checks a command with `COMMAND INFO`, and caches it if it is guardable.
+    /// Checks with `COMMAND INFO` whether a command may run under `LOCK.GUARD`. An allowed command is cached, unless it
+    /// is a container of subcommands.
     fn look_up<M: Module>(
         &mut self,
         ctx: Context<'_>,
@@ -71,7 +72,8 @@ impl Guardable {
         if name.eq_ignore_ascii_case(GUARD) {
             return refuse("guards can't be nested");
         }
-        // The server compares names only up to a NUL, so it finds `SET` for "set\0" whenever their hashes collide.
+        // Reject names that contain `|` or NUL. The server compares names only up to a NUL, so it would find `SET` for
+        // "set\0" whenever their hashes collide.
         if has_separator(name) || name.contains(&0) {
             return Err(Error::UnknownCommand(Printable::new(name)));
         }
@@ -98,9 +100,9 @@ impl Guardable {
         if has(b"blocking") || has(b"@blocking") {
             return refuse("it may block");
         }
-        // The server gives the original name of a command that was renamed.
+        // `COMMAND INFO` reports a command's original name, so this comparison also recognizes renamed commands.
         let is = |original: &[u8]| command.item(NAME).text() == original;
-        // `CLUSTER SYNCSLOTS` makes its connection the link of a slot migration.
+        // `CLUSTER SYNCSLOTS` also acts on the connection: it turns it into the link for a slot migration.
         if has(b"@connection") || is(b"cluster|syncslots") {
             return refuse("it acts on the connection");
         }
@@ -150,5 +152,5 @@ const CATEGORIES: usize = 6;
 /// The index of the subcommands in a `COMMAND INFO` entry.
 const SUBCOMMANDS: usize = 9;
 
-/// No subcommand has a longer name.
+/// An upper bound on the length of a subcommand's name.
 const MAX_SUBCOMMAND: usize = 64;

@@ -5,7 +5,7 @@ use super::locks::Locks;
 use lock::monitor::BOUNDS_MS;
 use std::ffi::CStr;
 
-/// The lines of the section, which the server prefixes with `lock_`.
+/// The counters and gauges of `INFO lock`, as names and values. The server prefixes each name with `lock_`.
 pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
     let engine = &locks.engine;
     let (stats, waits, node) = (&engine.stats, &engine.waits, &locks.node);
@@ -94,7 +94,7 @@ const HOLD_BUCKETS: [&CStr; BOUNDS_MS.len()] = [
     c"hold_ms_le_600000",
 ];
 
-/// The fields for wait and hold times, which exclude `lock.long-held-keys`.
+/// The `INFO lock` fields for wait and hold times. Locks that match `lock.long-held-keys` are not counted.
 pub(crate) fn durations(locks: &Locks) -> Vec<(&'static CStr, u64)> {
     let monitor = &locks.engine.monitor;
     let (waits, holds) = (&monitor.wait_times, &monitor.hold_times);

@@ -17,17 +17,19 @@ use quorum::node::Node;
 pub(crate) struct Locks {
     /// The lock engine, with all waiters and watchdog leases.
     pub(crate) engine: Engine<Waiter>,
-    /// `lock.max-ttl`, or 0 for no limit. The engine's copy also remembers the previous value.
+    /// `lock.max-ttl`, or 0 for no limit. `engine.max_ttl` has a copy, and also remembers a previous, higher limit
+    /// until the leases granted under it have expired.
     pub(crate) max_ttl_ms: u64,
-    /// `lock.max-request-memory`, the size limit of the replay cache. A small `maxmemory` lowers it further.
+    /// `lock.max-request-memory`, the size limit of the cache that recognizes retried requests by their `REQID`. The
+    /// cache is also limited to an eighth of `maxmemory`.
     pub(crate) max_request_bytes: u64,
     /// `lock.max-keys`, the maximum number of keys in one command.
     pub(crate) max_keys: u64,
-    /// `lock.max-keep`, the maximum keep time of a `QUEUE` request.
+    /// `lock.max-keep`, the longest time for which a `QUEUE` request may ask to keep its position in the queue.
     pub(crate) max_keep_ms: u64,
     /// `lock.quorum-max-ttl`, the maximum TTL of a quorum lock on this node.
     pub(crate) quorum_max_ttl_ms: u64,
-    /// How many entries of each kind the slow log keeps.
+    /// `lock.slowlog-max-len`, the number of entries that the slow log keeps for each kind of event.
     pub(crate) slowlog_max_len: u64,
     /// `lock.long-held-keys` as text. The engine's monitor has the parsed patterns.
     pub(crate) long_held_keys: String,
@@ -48,8 +50,8 @@ pub(crate) struct Locks {
 }
 
 impl Locks {
-    /// Whether this is a replica that must not change locks, even if it accepts writes: `lock.max-ttl` promises one
-    /// holder across a primary and its replicas.
+    /// Whether this server is a replica on which `lock.max-ttl` is set. Such a replica must not change locks even if it
+    /// is writable, because that setting guarantees a single holder across a primary and its replicas.
     pub(crate) fn leaves_locks_to_primary(&self, ctx: Context<'_>) -> bool {
         self.max_ttl_ms > 0 && ctx.is_replica()
     }

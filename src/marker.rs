@@ -37,8 +37,8 @@ impl Marker {
         self.path.parent().is_some_and(Path::is_dir)
     }
 
-    /// Creates and syncs the file, unless it exists. This blocks the main thread, but only at a start or a change of
-    /// role or settings.
+    /// Creates and syncs the marker file, unless it exists. This blocks the main thread, but happens only at startup,
+    /// or when the server's role or settings change.
     pub(crate) fn write(&mut self, ctx: Context<'_>) {
         if !mem::replace(&mut self.is_on_disk, true)
             && let Err(error) = write_synced(&self.path, b"")
@@ -50,7 +50,8 @@ impl Marker {
         }
     }
 
-    /// Removes the file. No sync is needed: a marker that survives costs only a quiet time.
+    /// Removes the marker file. No sync is needed: if the file reappears after a crash, the server merely pauses grants
+    /// unnecessarily at startup.
     pub(crate) fn remove(&mut self, ctx: Context<'_>) {
         if mem::take(&mut self.is_on_disk)
             && let Err(error) = fs::remove_file(&self.path)

@@ -13,8 +13,9 @@ use foldhash::HashMap;
 use module_api::{Context, Filter, Incoming, Memory, Module, info_numbers};
 use std::marker::PhantomData;
 
-/// A transaction's guards may be refused only if its other commands are among these, which write no data. Releases are
-/// excluded, since the client could not retry a refused write without its lock.
+/// Commands that write no application data. When memory is full, the `LOCK.GUARD` commands of a transaction are refused
+/// only if all its other commands are in this list. Releases are not listed, since a client that has released its lock
+/// could not retry the refused write.
 const HARMLESS: [&[u8]; 3] = [b"EXEC", b"LOCK.RENEW", b"LOCK.MRENEW"];
 
 /// The maximum number of tracked transactions. A limit is needed because disconnected clients leave their entries
@@ -27,10 +28,10 @@ pub(crate) struct FullServer<M> {
     filter: Filter,
     /// The module that the filter reports to.
     module: PhantomData<fn(M)>,
-    /// The server's write counters, last sampled outside any script. A difference means that the running script may
-    /// have written.
+    /// The result of `count_changes` when it was last sampled outside a script. If the counters have changed since, the
+    /// running script may have written.
     changes: Option<[u64; 2]>,
-    /// Each client's latest transaction, if it contains only guards and `HARMLESS` commands.
+    /// Each client's latest transaction, by client id, if it contains only `LOCK.GUARD` and `HARMLESS` commands.
     transactions: HashMap<u64, Transaction>,
 }
 
@@ -39,15 +40,16 @@ enum Transaction {
     Queued {
         needs_memory: bool,
     },
-    /// `EXEC` is running. The first guard's decision applies to all, since memory use changes between them.
+    /// `EXEC` is running. Whether to refuse is decided at the first `LOCK.GUARD`, and applies to all later ones, since
+    /// memory use can change during the transaction.
     Running {
         is_refused: bool,
     },
 }
 
 impl<M: Module> FullServer<M> {
-    /// Samples the write counters, or stops the filter once memory is available. Call it periodically, between
-    /// commands.
+    /// Samples the server's write counters while memory is full, and otherwise stops the command filter. Call it
+    /// periodically, between commands.
     pub(crate) fn review(&mut self, ctx: Context<'_>) {
         self.changes = ctx.is_out_of_memory().then(count_changes);
         if self.changes.is_none() {
@@ -86,13 +88,14 @@ impl<M: Module> FullServer<M> {
         }
     }
 
-    /// Whether to refuse an acquire.
+    /// Whether to refuse an acquire because memory is full. It is never refused in a transaction, or in a script that
+    /// may already have written.
     pub(crate) fn refuses(&mut self, ctx: Context<'_>, key: &[u8]) -> bool {
         self.is_full(ctx, key) && !ctx.is_in_transaction() && !self.may_have_written(ctx)
     }
 
-    /// Decides how `maxmemory` applies to a guard: fails with `OOM`, or returns whether the server should check the
-    /// guarded command.
+    /// Decides how `maxmemory` applies to a `LOCK.GUARD`. Either fails with `OOM`, or returns whether the server should
+    /// apply its own memory check to the guarded command.
     pub(crate) fn admit_guard(&mut self, ctx: Context<'_>, key: &[u8]) -> Result<Memory, Error> {
         if ctx.is_in_transaction() {
             let is_full = self.is_full(ctx, key);
@@ -108,8 +111,8 @@ impl<M: Module> FullServer<M> {
             }
             return Ok(Memory::Ignored);
         }
-        // A script that has freed memory no longer looks full. Skip the check then too, since it has written and must
-        // finish.
+        // In a script, apply the memory check only if memory is full and the script has not written yet. If memory is
+        // not full, the script itself may have freed some by writing, and then it must be allowed to finish.
         let is_checked =
             !ctx.is_in_script() || self.is_full(ctx, key) && !self.may_have_written(ctx);
         Ok(if is_checked {
@@ -119,8 +122,8 @@ impl<M: Module> FullServer<M> {
         })
     }
 
-    /// Probes whether memory is full, and starts the filter if so. A cache that stays at its limit by evicting never
-    /// pays for the filter.
+    /// Probes whether memory is full, and starts the command filter if so. A server that stays at `maxmemory` by
+    /// evicting keys does not count as full, so it avoids the filter's overhead.
     fn is_full(&mut self, ctx: Context<'_>, key: &[u8]) -> bool {
         let is_full = is_out_of_memory(ctx, key);
         if is_full {

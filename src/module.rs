@@ -108,7 +108,8 @@ impl Module for Locks {
                 self.on_loading(ctx, begins_aof);
                 self.engine.waits.mark_all();
             }
-            // The server also unblocks blocked clients itself, with the same `UNBLOCKED` code.
+            // `demote` rejects all waiters with an `UNBLOCKED` error. The server uses the same error code when it
+            // unblocks clients on a demotion.
             Event::BecameReplica => {
                 self.keep_proof(ctx);
                 self.engine.demote();
@@ -123,7 +124,8 @@ impl Module for Locks {
                 orphans.connection_closed(ClientId(id), monotonic_clock().as_millis());
             }
             Event::Cron => self.on_cron(ctx),
-            // The server writes the append-only file before it sleeps, and runs timers afterwards.
+            // The server writes the AOF before it sleeps, and runs timers afterwards. So all grants so far will be
+            // stored by the time the timer publishes their Pub/Sub messages.
             Event::BeforeSleep => {
                 self.engine.announcements.mark_stored();
                 return false;
@@ -156,7 +158,8 @@ impl Module for Locks {
     }
 
     fn on_answered(&mut self, ctx: Context<'_>, message: Message) -> bool {
-        // A replica must not write, so an undelivered grant is left to expire on the new primary.
+        // A grant that did not reach its client is normally undone. If this server has become a replica it must not
+        // write, so the lock is left to expire on the new primary.
         match message.answer {
             Answer::Granted(grant) => self.engine.delivered(grant, || !ctx.is_replica()),
             _ => false,
@@ -182,17 +185,19 @@ impl Module for Locks {
     }
 }
 
-/// The time budget for a batch of timer work. No new slice starts after it is used up.
+/// The time budget for the work of one timer run, in microseconds. The work is done in small batches, and no new batch
+/// starts once the budget is used up.
 const TIME_BUDGET_US: u64 = 1_000;
 
-/// The number of coordinator wake-ups published in one batch, chosen to take at most a millisecond.
+/// The maximum number of Pub/Sub notifications sent to quorum coordinators in one batch, chosen to take at most a
+/// millisecond.
 const NOTIFICATIONS_AT_ONCE: usize = 1_000;
 
 impl Locks {
-    /// Runs the engine's due work in slices, until the time budget is used up. Returns false if the server refuses
-    /// writes.
+    /// Runs the engine's due work in bounded batches, until it is done or `TIME_BUDGET_US` is used up. Returns false if
+    /// the server refuses writes.
     ///
-    /// One slice per run would not be enough: the timer fires less often on a busy server, and renewals would be late.
+    /// One batch per call would not be enough: the timer fires less often on a busy server, and renewals would be late.
     fn run_engine(&mut self, ctx: Context<'_>, mut now: Now) -> bool {
         // The replication offset must not change during a pause, so write nothing. Leases still expire.
         let mut keys = if ctx.is_paused() {
@@ -202,7 +207,8 @@ impl Locks {
                 .writes_paused(now.monotonic.as_millis());
             Keys::read_only(ctx)
         } else if self.leaves_locks_to_primary(ctx) {
-            // A writable replica can still have waiters from before `lock.max-ttl` was set.
+            // A writable replica can still have waiters from before `lock.max-ttl` was set. They must not be granted
+            // locks.
             Keys::read_only(ctx)
         } else {
             Keys::new(ctx)
@@ -246,8 +252,8 @@ impl Locks {
         self.check_replicas(ctx);
     }
 
-    /// Periodic housekeeping. Spare memory and idle subscriptions are released from here, to avoid recreating them at
-    /// every hand-over.
+    /// Periodic housekeeping. Spare memory and unneeded subscriptions are released on this schedule, and not
+    /// immediately, so that they need not be recreated each time a lock passes to the next waiter.
     fn on_cron(&mut self, ctx: Context<'_>) {
         let now = clocks();
         if ctx.is_paused() {
@@ -260,8 +266,8 @@ impl Locks {
         self.forget_expired_promises(now);
         self.full.review(ctx);
         self.deprecated.warn_of_missing_coordinator(ctx);
-        // Pausing after a stall helps only with `min-replicas-to-write`. Without it, the server would not notice being
-        // replaced.
+        // A primary that was frozen for a while pauses grants, in case a failover replaced it meanwhile. The pause
+        // helps only with `min-replicas-to-write`: without it, the server would not notice that its replicas have left.
         let can_be_replaced = self.engine.max_ttl.millis() > 0
             && self.quiet.replicas == Replicas::Needed
             && !ctx.is_replica();
@@ -285,7 +291,9 @@ impl Locks {
         self.subscriptions.has_event_db_bug && self.schedule_recheck(ctx, name, change.into())
     }
 
-    /// Schedules a recheck of a changed key that has waiters. Returns whether the timer has new work.
+    /// Handles a key that was changed outside the module. If the key has waiters, schedules a check of whether they can
+    /// get the lock now. A deletion is also reported to the quorum node's state. Returns whether the timer has new
+    /// work.
     ///
     /// The key must not be opened here. If it was just given a past expiry, Redis 7.0 would delete it, and replicate
     /// the deletion before the command that caused it.
@@ -306,8 +314,9 @@ impl Locks {
         self.node.has_notifications()
     }
 
-    /// Publishes wake-ups to coordinators whose waiters may now get their lock. Each message names the queue position
-    /// and the key. The timer sends any beyond `NOTIFICATIONS_AT_ONCE`.
+    /// Notifies quorum coordinators, over Pub/Sub, that one of their waiting requests may now get its lock. Each
+    /// message names the request's queue position and the key. At most `NOTIFICATIONS_AT_ONCE` are sent, and the timer
+    /// sends the rest.
     pub(crate) fn publish_notifications(&mut self, ctx: Context<'_>) {
         for call in self.node.take_notifications(NOTIFICATIONS_AT_ONCE) {
             let since = call.place.since.get().to_string();
@@ -328,7 +337,8 @@ impl Locks {
         self.engine.limits.blocked = max - max / 10;
     }
 
-    /// Caps the replay cache at an eighth of `maxmemory`, since it counts towards that limit and cannot be evicted.
+    /// Limits the cache that recognizes retried requests to `lock.max-request-memory`, and to an eighth of `maxmemory`.
+    /// The cache counts towards `maxmemory` and cannot be evicted.
     fn note_max_memory(&mut self, ctx: Context<'_>) {
         let bytes = match ctx.setting("maxmemory").parse::<u64>() {
             Ok(max) if max > 0 => self.max_request_bytes.min(max / 8),

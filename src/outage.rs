@@ -1,4 +1,4 @@
-//! Why the server refuses or delays every acquire at present, for `LOCK.DOCTOR`.
+//! Explains, for `LOCK.DOCTOR`, why the server currently refuses or delays every acquire.
 
 use crate::keys::{is_out_of_memory, write_error};
 use crate::locks::Locks;
@@ -7,7 +7,7 @@ use module_api::{Context, call};
 /// The key for write probes. Any name works, since the probes change nothing.
 const PROBE_KEY: &[u8] = b"redis-lock:doctor";
 
-/// The doctor's line for a server that accepts no acquire.
+/// Returns a `LOCK.DOCTOR` line with the cause if the server cannot grant locks because it refuses or delays writes.
 pub(crate) fn describe(ctx: Context<'_>, locks: &Locks) -> Option<String> {
     cause(ctx, locks).map(|cause| format!("This server grants no locks now: {cause}"))
 }

@@ -8,12 +8,12 @@ use module_api::Reply;
 /// The reply to a `QUEUE` request that is still waiting.
 pub(crate) const QUEUED: Reply = Reply::Integer(0);
 
-/// The reply to a release or renewal: 1, 0 or -1.
+/// The reply to a release or renewal: 1 on success, 0 if the lock has a different holder, and -1 if it is not held.
 pub(crate) fn done(done: Done) -> Reply {
     Reply::Integer((done as i8).into())
 }
 
-/// The token of a grant.
+/// A fencing token as an integer reply.
 pub(crate) fn token(token: Token) -> Reply {
     Reply::unsigned(token.get())
 }

@@ -5,13 +5,14 @@ use lock::lease::MAX_TTL_MS;
 use lock::monitor::KeyPatterns;
 use module_api::Setting;
 
-/// The upper bound for settings that limit a count. It is far above any server's number of connections.
+/// The upper bound for the settings that limit the number of waiters, keys, watches or renewals. It is far above any
+/// server's number of connections.
 const MAX_WAITERS: i64 = 10_000_000;
 
 /// A day in milliseconds.
 const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
 
-/// All settings.
+/// The module's settings, apart from the deprecated ones.
 pub(crate) const SETTINGS: &[Setting<Locks>] = &[
     Setting::number(c"max-ttl", 0, 0..=MAX_TTL_MS, |locks| &mut locks.max_ttl_ms),
     Setting::number(c"max-keys", MAX_WAITERS, 1..=MAX_WAITERS, |locks| {

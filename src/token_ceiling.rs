@@ -1,7 +1,7 @@
 //! A file that stores an upper bound on all tokens that this node has voted for.
 //!
 //! A vote's token comes from a coordinator's clock, which may be ahead of this node's. The AOF loses the token when the
-//! lock is released, so a node that restarts without a quiet time could otherwise vote with a lower one.
+//! lock is released, so a node that votes right after a restart could, without this file, vote with a lower token.
 
 use crate::marker::write_synced;
 use module_api::Context;
@@ -9,10 +9,11 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
-/// How far the ceiling is set above the highest token: one second's worth, so the file is written about once a second.
+/// How far the stored upper bound is set above the highest token. Tokens are timestamps in microseconds, so this is one
+/// second, and the file is written about once a second while the node votes.
 const HEADROOM: u64 = 1_000_000;
 
-/// The ceiling file's path, and the value last written to it.
+/// The file that stores an upper bound on voted tokens: its path, and the value last written to it.
 #[derive(Default)]
 pub(crate) struct TokenCeiling {
     path: PathBuf,
@@ -20,7 +21,8 @@ pub(crate) struct TokenCeiling {
 }
 
 impl TokenCeiling {
-    /// Loads the file. Also returns the ceiling, which is 0 if the file is missing, and `None` if it is unreadable.
+    /// Reads the file at `path`. The second result is the stored upper bound on tokens: 0 if the file is missing, and
+    /// `None` if it is unreadable.
     pub(crate) fn read(ctx: Context<'_>, path: PathBuf) -> (Self, Option<u64>) {
         let number = match fs::read_to_string(&path) {
             Ok(text) => text.trim().parse().ok(),
@@ -36,8 +38,8 @@ impl TokenCeiling {
         (Self { path, stored }, number)
     }
 
-    /// Raises and syncs the ceiling if `token` exceeds it. This blocks, so use it only with `appendfsync always`, where
-    /// each vote waits for a sync anyway.
+    /// If `token` exceeds the stored upper bound, writes a higher bound and syncs the file. This blocks, so use it only
+    /// with `appendfsync always`, where each vote waits for a sync anyway.
     #[inline]
     pub(crate) fn raise_above(&mut self, ctx: Context<'_>, token: u64) {
         if token > self.stored {

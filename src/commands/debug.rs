@@ -8,7 +8,7 @@ use crate::locks::Locks;
 use arguments::{Printable, required};
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, Reply, Spec};
 
-/// Fails on purpose.
+/// Panics on purpose, so that tests can check the panic guard.
 pub(crate) struct Debug;
 
 impl Command<Locks> for Debug {

@@ -5,8 +5,8 @@ use crate::error::Error;
 use crate::locks::Locks;
 use module_api::{Args, Command, Context, KeySpec, Reply, Spec, is_module_loaded};
 
-/// The coordinator module's commands. The modules do not link to each other, so these lines are copies, which a test
-/// compares with `COMMAND DOCS`.
+/// The help lines for the quorum coordinator module's commands. The two modules do not link to each other, so the lines
+/// are copied here, and a test compares them with `COMMAND DOCS`.
 const QUORUM_LINES: &[&str] = &[
     "LOCK.QACQUIRE key owner ttl [BLOCK timeout] [SHARED]: \
      Acquires a lock on a quorum, optionally waiting for it; times are in milliseconds",

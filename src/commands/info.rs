@@ -56,7 +56,7 @@ impl Command<Locks> for Info {
     }
 }
 
-/// The number of holders listed without `COUNT`.
+/// The maximum number of holders that `LOCK.INFO` lists when `COUNT` is not given.
 const SHOWN: usize = 100;
 
 /// Builds the reply, which always has the same fields in the same order. `ttl` follows `PTTL`: -1 without a TTL, -2

@@ -28,7 +28,7 @@ pub(crate) use on_primary::OnPrimary;
 /// The first version of the module.
 pub(crate) const FIRST: &std::ffi::CStr = c"0.1.0";
 
-/// All commands.
+/// The module's command table, apart from the deprecated commands.
 pub(crate) const COMMANDS: &[Entry<Locks>] = &[
     Entry::of::<OnPrimary<acquire::Acquire>>(FIRST),
     Entry::of::<OnPrimary<racquire::ReentrantAcquire>>(FIRST),

@@ -1,11 +1,11 @@
-//! Keeps a replica with `replica-read-only no` from changing locks.
+//! Keeps a replica from changing locks when `lock.max-ttl` is set, even with `replica-read-only no`.
 
 use crate::error::Error;
 use crate::locks::Locks;
 use module_api::{Args, Command, Context, Reply, Spec};
 use std::marker::PhantomData;
 
-/// Wraps a write command, so that a replica with `lock.max-ttl` refuses it with `READONLY`.
+/// Wraps a write command, so that it fails with `READONLY` on a replica where `lock.max-ttl` is set.
 pub(crate) struct OnPrimary<C>(PhantomData<C>);
 
 impl<C: Command<Locks>> Command<Locks> for OnPrimary<C> {

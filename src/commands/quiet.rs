@@ -15,7 +15,8 @@ const END: ArgSpec = ArgSpec::block(
     ],
 );
 
-/// Ends a quiet time, or returns the proof for ending one after a planned failover.
+/// `END` ends the quiet time, the pause in granting locks after a restart or failover. `PROOF` returns a demoted
+/// primary's evidence that no lock is missing, with which its successor can end that pause safely.
 pub(crate) struct Quiet;
 
 impl Command<Locks> for Quiet {

@@ -19,7 +19,8 @@ impl Command<Locks> for SlowLog {
         arity: -1,
         flags: c"readonly",
         tips: Some(c"nondeterministic_output request_policy:all_shards response_policy:special"),
-        // Entries stay on this node when their slot moves, so `KEY` must not be redirected.
+        // `KEY` is not declared as a key argument, so a cluster does not redirect the command. Log entries stay on this
+        // node even when their key's slot moves.
         keys: KeySpec::None,
         args: &[
             ArgSpec::option(c"KEY", c"name", ArgKind::Text),

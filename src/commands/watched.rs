@@ -9,7 +9,7 @@ use lock::time::MonotonicMillis;
 use lock::watchdog::{ClientId, Watch};
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, Reply, Spec};
 
-/// Shows the holds whose leases the watchdog renews.
+/// Lists the held locks that the server renews automatically because of `WATCHDOG`.
 pub(crate) struct Watched;
 
 impl Command<Locks> for Watched {
@@ -40,7 +40,7 @@ impl Command<Locks> for Watched {
     }
 }
 
-/// Builds the reply entry for one watch.
+/// Builds the reply entry for one lease that the watchdog renews.
 fn describe(key: &[u8], client: ClientId, watch: &Watch, now: MonotonicMillis) -> Reply {
     let owner = watch.owner.as_owner().bytes().to_vec();
     Reply::fields([

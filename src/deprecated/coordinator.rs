@@ -9,7 +9,7 @@ use std::path::PathBuf;
 /// The name of the coordinator module.
 pub(super) const MODULE: &CStr = c"quorum";
 
-/// Where the packages install this module.
+/// The path at which the system packages install this module.
 const PACKAGED: &str = "/usr/lib/redis/modules/libredis_lock.so";
 
 impl Deprecated {
@@ -39,7 +39,7 @@ impl Deprecated {
     }
 }
 
-/// The file that this module was loaded from. `None` where `MODULE` is disabled.
+/// The file that this module was loaded from. `None` if the `MODULE` command is disabled.
 fn own_path(ctx: Context<'_>) -> Option<PathBuf> {
     let modules = call(ctx, c"MODULE", c"", &[b"LIST"]);
     let own = modules

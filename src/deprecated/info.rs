@@ -5,7 +5,8 @@ use crate::locks::Locks;
 use module_api::info_numbers;
 use std::ffi::CStr;
 
-/// The `INFO quorum` fields that are repeated in `INFO lock`. The server's `lock_` prefix restores their old names.
+/// The `INFO quorum` fields that are repeated in `INFO lock`. The server prefixes each with `lock_`, which gives the
+/// name that earlier releases used.
 const OF_COORDINATOR: [&CStr; 7] = [
     c"quorum_grants",
     c"quorum_refusals",
@@ -16,7 +17,7 @@ const OF_COORDINATOR: [&CStr; 7] = [
     c"quorum_waiting",
 ];
 
-/// The fields and their values.
+/// The names and values of the deprecated `INFO lock` fields.
 pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
     let values = info_numbers(coordinator::MODULE, OF_COORDINATOR);
     let unclaimed = (c"unclaimed_grants", locks.engine.stats.undelivered);

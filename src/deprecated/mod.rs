@@ -1,4 +1,5 @@
-//! Names of earlier releases, as aliases of the present ones. `docs/compatibility.md` lists them.
+//! Commands, settings and `INFO` fields from earlier releases, kept as aliases of the current ones.
+//! `docs/compatibility.md` lists them.
 //!
 //! Nearly all are from the time when this module was also the coordinator of a quorum.
 

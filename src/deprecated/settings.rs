@@ -49,7 +49,8 @@ pub(crate) const SETTINGS: &[Setting<Locks>] = &[
     Setting::switch(c"quorum-tls", |locks| &mut locks.deprecated.settings.tls),
 ];
 
-/// Synchronizes each alias with the coordinator's setting, after a `CONFIG SET` or a module load.
+/// Synchronizes each deprecated `lock.quorum-NAME` setting with `quorum.NAME`, after a `CONFIG SET` or a module load.
+/// Does nothing until one of the deprecated settings has been set.
 pub(crate) fn on_event(ctx: Context<'_>, locks: &mut Locks, event: &Event<'_>) {
     let is_loading = match event {
         Event::ModuleLoaded => true,
@@ -74,8 +75,8 @@ pub(crate) fn on_event(ctx: Context<'_>, locks: &mut Locks, event: &Event<'_>) {
     }
 }
 
-/// Synchronizes one alias. The most recently set value wins. At load time the order is unknown, so `quorum.NAME` wins
-/// if both are set.
+/// Gives the alias `lock.quorum-NAME` and the coordinator's `quorum.NAME` the same value. The most recently set value
+/// wins. At load time the order is unknown, so `quorum.NAME` wins if both are set.
 fn sync(
     ctx: Context<'_>,
     locks: &mut Locks,

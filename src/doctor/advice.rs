@@ -3,7 +3,8 @@
 /// Prefix of an informational line, which does not make the server unhealthy.
 pub(super) const NOTE: &str = "Note: ";
 
-/// The module cannot tell whether the append-only file is safe on this host. That block checks it.
+/// The advice for enabling the append-only file. The module cannot tell whether doing so is safe on this host, so the
+/// advice points to commands in the manual that check it first.
 pub(super) const SWITCH_ON: &str = "Switch appendonly on with the first block of step 2 in the manual's setup.md: \
                                     without its checks, a restart can erase data.";
 
@@ -14,14 +15,15 @@ pub(super) struct Facts {
     pub(super) may_evict: bool,
     pub(super) evicted: u64,
     pub(super) append_only: AppendOnly,
-    /// Whether a server that may have forgotten locks grants none until they have expired.
+    /// Whether `lock.max-ttl` is set. If so, a server that may have lost locks in a restart or failover stops granting
+    /// until those locks have expired.
     pub(super) has_quiet_time: bool,
     pub(super) is_replica: bool,
     pub(super) is_writable_replica: bool,
     pub(super) replicas: u64,
-    /// Whether `min-replicas-to-write` is in force, which requires a `min-replicas-max-lag` too.
+    /// Whether `min-replicas-to-write` is in effect. Both it and `min-replicas-max-lag` must be above 0.
     pub(super) needs_replicas: bool,
-    /// `None` where `CONFIG` is disabled or renamed.
+    /// The settings read with `CONFIG GET`. `None` if `CONFIG` is disabled or renamed.
     pub(super) settings: Option<Settings>,
     /// Whether a client has used `WATCHDOG` here.
     pub(super) uses_watchdog: bool,
@@ -38,7 +40,7 @@ pub(super) struct Facts {
 pub(super) struct Settings {
     pub(super) syncs_always: bool,
     pub(super) syncs_during_rewrite: bool,
-    /// Whether a start reads a backup in place of the server's own files.
+    /// Whether `preload-file` is set, so that the server loads a backup at startup instead of its own files.
     pub(super) preloads_file: bool,
     pub(super) migrates_replicas: bool,
     pub(super) min_replicas: u64,
@@ -50,15 +52,16 @@ pub(super) struct Settings {
 pub(super) enum AppendOnly {
     #[default]
     Off,
-    /// Switched on, but a start would not find the data in the file yet.
+    /// The AOF is enabled, but its first rewrite has not finished, so a restart would not find the data in it.
     Beginning,
     On,
 }
 
-/// Clock jumps up to this size are harmless for leases of several seconds.
+/// The largest clock jump that is not reported. Such a jump is harmless for leases of several seconds.
 const SMALL_STEP_MS: u64 = 1_000;
 
-/// The server drops a dead host after twice its `tcp-keepalive`. From this value on, that takes minutes.
+/// The lowest `tcp-keepalive` that is reported as too slow. The server needs twice that time to detect a dead host,
+/// which is two minutes or more.
 const SLOW_KEEPALIVE_S: u64 = 60;
 
 const TWO_HOLDERS: &str = "other clients can then acquire them while they are still in use";
@@ -68,8 +71,8 @@ impl Facts {
         self.is_replica || self.replicas > 0
     }
 
-    /// How to change settings on this server. It never asks for `CONFIG REWRITE`, which can keep a server from
-    /// starting, nor for a restart, which can lose data.
+    /// Builds the sentence that tells the operator how to apply `settings`. It never advises `CONFIG REWRITE`, which
+    /// can keep a server from starting, or a restart, which can lose data.
     fn remedy(&self, settings: &[&str]) -> String {
         if self.settings.is_some() {
             format!("Send CONFIG SET {}.", settings.join(" "))
@@ -117,12 +120,14 @@ fn persistence(facts: &Facts) -> Option<String> {
                 .to_owned(),
         );
     }
-    // An AOF cannot make a failover safe, so replicated servers need a quiet time, which also covers restarts.
+    // No AOF is needed with `lock.max-ttl`, which pauses grants after a restart. Replicated servers are advised to set
+    // `lock.max-ttl` anyway, because an AOF cannot make a failover safe.
     if facts.has_quiet_time || facts.is_replicated() {
         return None;
     }
     let Some(settings) = facts.settings else {
-        // Only CONFIG SET switches the file on without a loss of data, and only CONFIG GET could confirm it.
+        // `CONFIG` is unavailable, so advise `lock.max-ttl` instead of an AOF. Enabling the AOF without data loss needs
+        // `CONFIG SET`, and checking its settings needs `CONFIG GET`.
         return Some(format!(
             "A crash may lose recent locks, and {TWO_HOLDERS}. {}",
             facts.quiet_time_remedy()
@@ -161,7 +166,8 @@ fn persistence(facts: &Facts) -> Option<String> {
     })
 }
 
-/// A replica needs the same settings as its primary, since they apply once it is promoted.
+/// Returns the advice on replication settings. A replica needs the same settings as its primary, since they apply once
+/// it is promoted.
 fn replication(facts: &Facts) -> Vec<String> {
     let mut lines = Vec::new();
     if !facts.is_replicated() {
@@ -180,7 +186,8 @@ fn replication(facts: &Facts) -> Vec<String> {
             facts.remedy(&["replica-read-only yes"])
         ));
     }
-    // With half of the replicas, a primary has a majority of all servers. A replica does not know their number.
+    // A primary and half of its replicas, rounded up, form a majority of the servers. A replica does not know how many
+    // replicas its primary has, so it advises at least 1.
     let half = facts.replicas.div_ceil(2).max(1);
     let enough = format!("min-replicas-to-write {half}");
     if !facts.needs_replicas {
@@ -309,7 +316,7 @@ mod tests {
         facts.settings.as_mut().unwrap()
     }
 
-    /// Introduces one fault into healthy facts.
+    /// A function that changes the `Facts` of a healthy server so that they show one problem.
     type Fault = fn(&mut Facts);
 
     fn only_line(fault: Fault) -> String {

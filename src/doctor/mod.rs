@@ -1,6 +1,7 @@
 //! Builds the report of `LOCK.DOCTOR`.
 //!
-//! A line is a problem with its remedy, unless it begins with [`NOTE`].
+//! Lines that begin with [`NOTE`] are informational. Each other line describes a problem and its remedy, or says that
+//! there is no problem.
 
 mod advice;
 pub(crate) mod replicated;
@@ -34,7 +35,8 @@ const COMPARED: [&str; 9] = [
 /// Settings that must survive a restart, but may differ between servers.
 const UNCOMPARED: [&str; 3] = ["replica-read-only", "timeout", "tcp-keepalive"];
 
-/// The problems of this server or [`HEALTHY`], and then the notes.
+/// Builds the lines of `LOCK.DOCTOR`: first the problems, or [`HEALTHY`] if there are none, and then the informational
+/// notes.
 pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
     let facts = facts(ctx, locks);
     let mut lines: Vec<String> = outage::describe(ctx, locks).into_iter().collect();
@@ -61,7 +63,8 @@ pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
     [problems, notes].concat()
 }
 
-/// The names and values of the settings that decide what a crash costs. Unreadable ones are omitted.
+/// The names and values of the settings that determine whether locks are safe in a crash or failover. Settings that
+/// cannot be read are omitted.
 pub(crate) fn settings(ctx: Context<'_>, locks: &Locks) -> Vec<(&'static str, String)> {
     let mut settings = vec![
         ("lock.max-ttl", locks.max_ttl_ms.to_string()),
@@ -76,8 +79,9 @@ fn read(ctx: Context<'_>, names: &[&'static str]) -> Vec<(&'static str, String)>
     names.iter().filter_map(with_value).collect()
 }
 
-/// The `starts-after-rewrite` entry of `LOCK.DOCTOR SETTINGS`. It is explicit because older modules lack the check,
-/// so a missing note proves nothing.
+/// The `starts-after-rewrite` entry of `LOCK.DOCTOR SETTINGS`: whether the server could restart with its data after
+/// `CONFIG REWRITE`. Tools need an explicit `yes`, because older modules lack this check, so the absence of a warning
+/// proves nothing.
 pub(crate) fn next_start(ctx: Context<'_>, locks: &Locks) -> Option<(&'static str, String)> {
     let starts = restart::starts_after_rewrite(&Startup::read(ctx), facts(ctx, locks).append_only)?;
     let answer = if starts { "yes" } else { "no" };
@@ -91,7 +95,8 @@ fn facts(ctx: Context<'_>, locks: &Locks) -> Facts {
     let is_rewriting = is_set(c"persistence", c"aof_rewrite_in_progress")
         || is_set(c"persistence", c"aof_rewrite_scheduled");
     Facts {
-        // A replica evicts nothing, and so `Context::may_evict` does not say what it would do as a primary.
+        // Use the settings instead of `Context::may_evict`. A replica does not evict, so that flag does not show
+        // whether it would evict after a promotion.
         may_evict: is_set(c"memory", c"maxmemory") && policy.as_deref() != Some("noeviction"),
         evicted: locks.engine.stats.evicted,
         append_only: if !ctx.has_aof() {

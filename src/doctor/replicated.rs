@@ -1,4 +1,4 @@
-//! Whether the server knows the commands by which the module replicates.
+//! Checks that the commands which replicate the module's writes, such as `SET`, are not renamed or disabled.
 //!
 //! The server drops a module's write from the append-only file and the replication stream if its command is renamed.
 
@@ -6,7 +6,8 @@ use module_api::{Context, Value, call};
 use std::ffi::CStr;
 use std::io::ErrorKind;
 
-/// Each command, with a number of arguments that it refuses. `MULTI` and `EXEC` enclose a step of several writes.
+/// The commands that replicate the module's writes, each with a deliberately wrong number of arguments for probing it.
+/// `MULTI` and `EXEC` are included because the server wraps multiple writes in them.
 const COMMANDS: [(&CStr, usize); 8] = [
     (c"SET", 0),
     (c"DEL", 0),
@@ -18,9 +19,10 @@ const COMMANDS: [(&CStr, usize); 8] = [
     (c"EXEC", 1),
 ];
 
-/// The warning for the log and the doctor, if one of the commands is missing.
+/// Returns a warning for the log and `LOCK.DOCTOR` if any of `COMMANDS` is renamed or disabled.
 pub(crate) fn missing_commands(ctx: Context<'_>) -> Option<String> {
-    // `COMMAND INFO` may be disabled too. A call with the wrong arity detects a missing command without running it.
+    // Call each command with the wrong number of arguments, which shows whether it exists without running it.
+    // `COMMAND INFO` is not used, since it may be disabled too.
     let is_missing = |&(name, arguments): &(&CStr, usize)| {
         let reply = call(ctx, name, c"E", &vec![&b""[..]; arguments]);
         matches!(reply, Value::Error(_, ErrorKind::NotFound))

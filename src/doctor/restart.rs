@@ -6,10 +6,11 @@ use super::advice::{AppendOnly, NOTE, SWITCH_ON};
 use super::startup::{Directive, Origin, Startup};
 use std::path::Path;
 
-/// `redis-lock failover` refuses a server with a line that begins like this.
+/// The start of the note about an unsafe `CONFIG REWRITE`. `redis-lock failover` looks for this text in the output of
+/// `LOCK.DOCTOR`, and refuses a server that reports it.
 const REWRITE_BREAKS_START: &str = "Note: CONFIG REWRITE would keep this server from starting";
 
-/// The settings that the doctor asks for, with their defaults.
+/// The settings that `LOCK.DOCTOR` may advise changing, with their default values.
 const PROTECTIONS: [(&str, &str); 11] = [
     ("appendonly", "no"),
     ("appendfsync", "everysec"),
@@ -24,7 +25,8 @@ const PROTECTIONS: [(&str, &str); 11] = [
     ("tcp-keepalive", "300"),
 ];
 
-/// Compares the settings in force with those of the next start.
+/// Compares the running settings with the startup configuration. Returns a report line if a restart would undo settings
+/// or lose data, or if the configuration cannot be read.
 pub(super) fn unsaved(
     startup: &Startup,
     running: &[(&str, String)],
@@ -43,7 +45,8 @@ pub(super) fn unsaved(
              append-only file. Remove that line. {SWITCH_ON}"
         ));
     }
-    // Saving `appendonly yes` before the first AOF is complete would lose data.
+    // Do not advise saving the settings yet. A restart with `appendonly yes` before the first AOF is complete would
+    // lose data.
     if append_only == AppendOnly::Beginning {
         return None;
     }
@@ -84,7 +87,8 @@ fn load_argument<'s>(startup: &'s Startup, name: &str) -> Option<&'s str> {
         })
 }
 
-/// A failover saves the new roles with `CONFIG REWRITE`, which changes only the main file.
+/// Returns a note for each `replicaof` outside the main configuration file. A restart would bring back that role after
+/// a failover, because `CONFIG REWRITE` saves the new role only in the main file.
 pub(super) fn fixed_role(startup: &Startup) -> Vec<String> {
     let lines = elsewhere(startup).filter(|(line, _)| line.name == "replicaof");
     lines
@@ -97,7 +101,8 @@ pub(super) fn fixed_role(startup: &Startup) -> Vec<String> {
         .collect()
 }
 
-/// The directives that the server would find twice after `CONFIG REWRITE`, or does already.
+/// Returns a note for each `loadmodule` or `user` directive that is duplicated, or that `CONFIG REWRITE` would
+/// duplicate in the main file. Such a duplicate keeps the server from starting.
 pub(super) fn repetitions(startup: &Startup) -> Vec<String> {
     let mut lines = Vec::new();
     for (line, place) in elsewhere(startup) {
@@ -142,7 +147,8 @@ fn elsewhere(startup: &Startup) -> impl Iterator<Item = (&Directive, &'static st
         })
 }
 
-/// Names a directive that `CONFIG REWRITE` always writes, and that stops a start when it is repeated.
+/// Describes `line` if it is a `loadmodule` or `user` directive, and returns `None` otherwise. `CONFIG REWRITE` always
+/// writes these directives, and the server fails to start if one occurs twice.
 fn allowed_once(line: &Directive) -> Option<String> {
     let first = line.values.first()?;
     match line.name.as_str() {

@@ -7,7 +7,8 @@ use std::fs::{self, File};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-/// Bounds on the work of the main thread, far above any real configuration.
+/// Limits on the number and size of the configuration files to read, since reading blocks the main thread. Both are far
+/// above any real configuration.
 const MAX_FILES: usize = 100;
 const MAX_FILE_BYTES: u64 = 4 << 20;
 
@@ -19,9 +20,9 @@ pub(super) enum Origin {
     CommandLine,
 }
 
-/// A line of a file, or an option with its values.
+/// One line of a configuration file, or one command line option with its values.
 pub(super) struct Directive {
-    /// In lower case, with `replica` for the older `slave`.
+    /// The directive's name in lower case, with the older word `slave` replaced by `replica`.
     pub(super) name: String,
     pub(super) values: Vec<String>,
     pub(super) origin: Origin,
@@ -30,7 +31,7 @@ pub(super) struct Directive {
 #[derive(Default)]
 pub(crate) struct Startup {
     pub(super) has_file: bool,
-    /// In the order in which they apply.
+    /// All directives, in the order in which the server applies them.
     pub(super) directives: Vec<Directive>,
     /// The names of the sources that could not be read.
     pub(super) unreadable: Vec<String>,
@@ -40,7 +41,8 @@ pub(crate) struct Startup {
 impl Startup {
     pub(crate) fn read(ctx: Context<'_>) -> Self {
         let file = ctx.info(c"server", c"config_file").unwrap_or_default();
-        // The server overwrites its arguments with its title, but leaves copies in their place.
+        // The server overwrites the memory of its arguments to set the process title. It first points `argv` to copies,
+        // so the options can still be read.
         let arguments = env::args_os().map(|word| word.to_string_lossy().into_owned());
         Self::new(&file, &arguments.collect::<Vec<_>>())
     }
@@ -71,7 +73,7 @@ impl Startup {
         startup
     }
 
-    /// The value that a setting would get, if it is mentioned.
+    /// The value that a setting would get at the next start. `None` if the configuration does not mention it.
     pub(crate) fn value(&self, name: &str) -> Option<&str> {
         let last = self.directives.iter().rfind(|line| line.name == name)?;
         last.values.first().map(String::as_str)
@@ -111,7 +113,7 @@ impl Startup {
 }
 
 fn text(path: &Path) -> Option<String> {
-    // Opening a pipe would block.
+    // Read only regular files, since opening a pipe would block.
     if !path.is_file() {
         return None;
     }
@@ -121,7 +123,8 @@ fn text(path: &Path) -> Option<String> {
     (file.limit() > 0).then(|| String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// The files that `include` names, as in `conf.d/*.conf`. Other patterns come back as they are, and are not found.
+/// Expands an `include` pattern with one `*` in its file name, such as `conf.d/*.conf`. Any other path is returned
+/// unchanged, so an unsupported pattern is later reported as an unreadable file.
 fn expand(pattern: &Path) -> Vec<PathBuf> {
     let name = pattern.file_name().unwrap_or_default().to_string_lossy();
     let Some((start, end)) = name
@@ -143,7 +146,8 @@ fn expand(pattern: &Path) -> Vec<PathBuf> {
     paths
 }
 
-/// The words of a line, without their quotes. Escapes are not decoded: the checked values contain none.
+/// Splits a configuration line into words, and removes their quotes. Escape sequences are not decoded, since the values
+/// that the module checks contain none.
 fn split(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut rest = line.trim_start();

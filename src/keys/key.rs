@@ -13,7 +13,7 @@ use module_api::{Key, KeyView, Kind, OpenKey};
 
 /// One holder of a lock, as `LOCK.INFO` shows it.
 pub(crate) struct Holder {
-    /// Truncated to `MAX_OWNER_LEN`, since other software may write longer names.
+    /// The owner's name, truncated to `MAX_OWNER_LEN`, since other software may write longer names.
     pub(crate) owner: Vec<u8>,
     pub(crate) holds: u64,
     pub(crate) token: Option<Token>,
@@ -41,7 +41,8 @@ pub(super) fn deadline(key: &KeyView<'_>) -> Option<Deadline> {
     key.deadline().map(Deadline)
 }
 
-/// Reads a lock's state, or fails with `WRONGTYPE`. With `drops`, also removes a batch of expired shares.
+/// Reads a lock's state, or fails with `WRONGTYPE`. If `drops` is true, also removes a batch of expired holders from a
+/// shared lock.
 pub(super) fn state<'k>(
     key: &'k mut Key<'_>,
     requester: Requester<'_>,
@@ -118,7 +119,7 @@ pub(crate) fn holders_with_token(
     Ok(holders)
 }
 
-/// Whether the lock is held with `token`. Fails with `WRONGTYPE` for other data.
+/// Whether the lock is held with `token`. Fails with `WRONGTYPE` if the key contains something other than a lock.
 pub(super) fn is_held_by(
     key: &mut Key<'_>,
     token: Token,
@@ -157,7 +158,7 @@ pub(super) fn grant(
     }
 }
 
-/// Writes a record.
+/// Writes an exclusive lock's encoded record as the key's string value, and sets the key's expiry.
 pub(super) fn put(key: &mut Key<'_>, put: &Put) {
     key.set(&put.value, put.deadline.map(|Deadline(at)| at));
 }

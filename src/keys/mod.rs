@@ -50,17 +50,18 @@ pub(crate) struct Keys<'c> {
     /// The command's key argument. Reusing the server's string avoids an allocation.
     named: Option<(Str<'c>, &'c [u8])>,
     open: Option<Key<'c>>,
-    /// The currently selected database. `client_db` is restored on drop.
+    /// The currently selected database. The client's original database, `client_db`, is selected again on drop.
     db: i32,
     client_db: i32,
-    /// The cached result of the write probe. One probe is enough, since the server refuses writes for all keys alike.
+    /// Whether the server accepts writes, or `None` if that is not known yet. One probe is enough, since a server that
+    /// refuses writes does so for all keys.
     accepts_writes: Option<bool>,
-    /// How many more reads may remove expired shares.
+    /// How many more calls of `state` may remove expired holders from a shared lock. Starts at `MAX_CLEANUPS`.
     cleanups_left: u32,
 }
 
-/// The number of reads per command or callback that also remove expired shares. This bounds the work when hundreds of
-/// locks are read. Remaining expired shares are ignored until a later command removes them.
+/// How many lock reads per command or callback may also remove expired holders from a shared lock. This bounds the work
+/// when hundreds of locks are read. Other expired holders are ignored until a later command removes them.
 const MAX_CLEANUPS: u32 = 4;
 
 impl<'c> Keys<'c> {
@@ -107,7 +108,7 @@ impl<'c> Keys<'c> {
         key::is_held_by(self.key(lock), token, now)
     }
 
-    /// The request id stored with `owner`'s share, if any.
+    /// The request id with which `owner` acquired this shared lock, if any.
     pub(crate) fn request_of_share(
         &mut self,
         lock: Lock<'_>,

@@ -13,7 +13,7 @@ use lock::share::{self, MARK, MAX_DEADLINE, Member};
 use lock::time::UnixMillis;
 use module_api::{Key, KeyView, Kind, OpenKey, Scores, Side, Value, call};
 
-/// The score range of shares that are still valid at `now`.
+/// The score range of the holders whose leases are still valid at `now`. A holder's score is its deadline.
 fn lasting(now: UnixMillis) -> Scores {
     Scores {
         min: share::exact(now.0),
@@ -22,7 +22,7 @@ fn lasting(now: UnixMillis) -> Scores {
     }
 }
 
-/// The score range of shares that have expired at `now`.
+/// The score range of the holders whose leases have expired at `now`.
 fn expired(now: UnixMillis) -> Scores {
     Scores {
         min: 0.0,
@@ -41,7 +41,7 @@ fn of_token(token: Token) -> Scores {
     }
 }
 
-/// The score range of all tokens. They are negated, so the highest token comes first.
+/// The score range of all token members. Their score is the negated token, so the highest token comes first.
 const TOKENS: Scores = Scores {
     min: f64::NEG_INFINITY,
     max: 0.0,
@@ -60,7 +60,7 @@ fn deadlines() -> Scores {
 /// The maximum number of expired shares removed in one batch.
 const DROPPED_AT_ONCE: usize = 32;
 
-/// Reads a shared lock's state for one requester. With `drops`, also removes a batch of expired shares.
+/// Reads a shared lock's state for one requester. If `drops` is true, also removes a batch of expired holders.
 pub(super) fn state<'k>(
     set: &'k mut Key<'_>,
     requester: Requester<'_>,
@@ -102,12 +102,12 @@ fn highest_token(set: &KeyView<'_>) -> Option<Token> {
     first(set, TOKENS, Side::Lowest).and_then(share::token_of_score)
 }
 
-/// Whether a sorted set is that of a shared lock.
+/// Whether a sorted set stores a shared lock, which the `MARK` member indicates.
 pub(super) fn is_share_set(set: &KeyView<'_>) -> bool {
     set.score_of_constant(MARK) == Some(0.0)
 }
 
-/// Fails with `WRONGTYPE` unless the set has the lock marker.
+/// Fails with `WRONGTYPE` unless the sorted set has the `MARK` member, which identifies it as a lock.
 fn check_mark(set: &KeyView<'_>) -> Result<(), Refusal> {
     if is_share_set(set) {
         Ok(())
@@ -177,7 +177,7 @@ pub(super) fn count_sharing(set: &mut OpenKey<'_>, now: UnixMillis) -> usize {
     count.unwrap_or_else(|| members(set, lasting(now)).len())
 }
 
-/// Summarizes the current holders, and lists the `count` whose leases end first.
+/// Summarizes a shared lock's current holders, and lists up to `count` of them, earliest expiry first.
 pub(super) fn holders(
     set: &mut OpenKey<'_>,
     now: UnixMillis,
@@ -229,7 +229,7 @@ pub(super) fn sharers(set: &KeyView<'_>, limit: usize, now: UnixMillis) -> Optio
     (seen <= limit).then_some(owners)
 }
 
-/// Adds a share for `owner`. If the key still contains a released exclusive lock, deletes that first.
+/// Adds `owner` as a holder of a shared lock. If the key still contains a released exclusive lock, deletes that first.
 pub(super) fn add_share(
     set: &mut Key<'_>,
     owner: Owner<'_>,
@@ -243,7 +243,8 @@ pub(super) fn add_share(
     let by_token = share::score_of_token(token);
     let mut members: Vec<(i64, Member)> = Vec::new();
     if set.kind().is_some() {
-        // Remove any request id left from the owner's expired share, since `ZADD` would not overwrite it.
+        // If the owner held this lock before, remove the member with its old request id. The id is part of the member's
+        // name, so `ZADD` would not overwrite it.
         let request = request.map(|request| share::request(request, owner));
         let mut earlier = members_of(set, &[owner]);
         earlier.retain(|member| {

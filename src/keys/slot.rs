@@ -1,4 +1,4 @@
-//! The slots of a cluster.
+//! Computes the cluster slots of keys, and checks that this node serves all keys of a command.
 
 use crate::error::Error;
 use crc16::{State, XMODEM};
@@ -19,7 +19,7 @@ pub(crate) fn absent_neighbour(key: &[u8]) -> Option<Vec<u8>> {
     (slot_of(&name) == slot_of(key)).then_some(name)
 }
 
-/// The text in a key's first pair of braces if there is any, and otherwise the whole key.
+/// The part of a key that determines its slot: its hash tag in braces, or the whole key if the tag is missing or empty.
 fn hashed_part(key: &[u8]) -> &[u8] {
     let tag = key
         .iter()
@@ -63,7 +63,7 @@ pub(crate) fn check_served<'k>(
 mod tests {
     use super::*;
 
-    /// The expected slots are those of `CLUSTER KEYSLOT`.
+    /// Checks that `slot_of` follows the hash tag rules. The expected slots come from `CLUSTER KEYSLOT`.
     #[test]
     fn a_key_is_in_the_slot_of_its_tag() {
         let slot = |key: &str| slot_of(key.as_bytes());

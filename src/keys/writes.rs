@@ -17,8 +17,8 @@ pub(super) enum Writable {
     NotHere,
 }
 
-/// Probes with `PEXPIREAT key 1 GT`, a write that never changes anything. In a cluster the result is `NotHere` if the
-/// slot has moved, or if it is migrating and the key is already gone.
+/// Tests whether `key` can be written, by calling `PEXPIREAT key 1 GT`, a write that never changes anything. In a
+/// cluster the result is `NotHere` if the slot has moved, or if it is migrating and the key is already gone.
 pub(super) fn probe_write(ctx: Context<'_>, key: &[u8]) -> Writable {
     match probe(ctx, key) {
         Value::Error(_, kind) if is_about_server(kind) => Writable::NotNow,
@@ -27,7 +27,7 @@ pub(super) fn probe_write(ctx: Context<'_>, key: &[u8]) -> Writable {
     }
 }
 
-/// The error with which the server refuses all writes, if it does.
+/// If the server currently refuses all writes, returns the text of its error.
 pub(crate) fn write_error(ctx: Context<'_>, key: &[u8]) -> Option<Vec<u8>> {
     match probe(ctx, key) {
         Value::Error(text, kind) if is_about_server(kind) => Some(text),

@@ -13,7 +13,8 @@ use lock::time::MonotonicMillis;
 use module_api::Context;
 
 impl Locks {
-    /// Reads the markers and the token ceiling that the previous run left.
+    /// Reads the files that the previous run left: the markers that flag an incomplete AOF, and the upper bound on
+    /// voted tokens. Then records whether the AOF can be trusted to have all locks and votes.
     pub(super) fn find_files(&mut self, ctx: Context<'_>) {
         let quiet = &mut self.quiet;
         quiet.locks_marker = Marker::find(beside_aof(ctx, "quiet-locks"));
@@ -29,15 +30,16 @@ impl Locks {
         });
     }
 
-    /// Writes the markers if the AOF may lack locks. That includes an AOF that is disabled or not synced, since the
-    /// next start may have settings that would trust it.
+    /// Writes the marker files that flag the AOF as incomplete, if it may lack locks. An AOF that is disabled or not
+    /// synced on every write is flagged too, since the server may restart with settings under which it would trust that
+    /// file.
     pub(crate) fn write_markers(&mut self, ctx: Context<'_>) {
         self.quiet.is_durable = forgets_nothing(ctx);
         self.write_missing_markers(ctx);
     }
 
-    /// Rewrites deleted markers. With `preload-file`, the server replaces the AOF folder after the module has written
-    /// to it.
+    /// Recreates marker files that were deleted. With `preload-file`, the server replaces the AOF folder after the
+    /// module has written its markers there.
     pub(super) fn restore_markers(&mut self, ctx: Context<'_>) {
         for (marker, _) in self.markers() {
             marker.refresh();
@@ -55,7 +57,7 @@ impl Locks {
         }
     }
 
-    /// Removes the markers once the append-only file has every lock.
+    /// Removes the marker files that flag the AOF as incomplete, once the AOF has every lock.
     pub(crate) fn remove_markers(&mut self, ctx: Context<'_>) {
         let is_durable = self.quiet.is_durable;
         for (marker, quiet) in self.markers() {
@@ -68,14 +70,15 @@ impl Locks {
         }
     }
 
-    /// When to remove the marker for non-quorum locks: right at the end of the quiet time, so that a restart just after
-    /// it needs no pause.
+    /// When to remove `locks_marker`, the file that flags the AOF as incomplete. It is removed as soon as the pause in
+    /// granting (the quiet time) ends, so that a restart just afterwards does not cause another pause.
     pub(crate) fn marker_due(&self) -> Option<MonotonicMillis> {
         let until = self.engine.quiet.until();
         until.filter(|_| self.quiet.locks_marker.is_on_disk())
     }
 
-    /// Persists the bound on voted tokens. Must be called before the reply to a vote is sent.
+    /// Saves an upper bound on the tokens that this node has voted for, if the AOF is synced on every write. Must be
+    /// called before the reply to a vote is sent.
     pub(crate) fn store_token_ceiling(&mut self, ctx: Context<'_>) {
         if self.quiet.is_durable {
             let highest = self.engine.fence.highest_voted();
@@ -96,7 +99,7 @@ fn file_may_lack_locks(ctx: Context<'_>, is_durable: bool, quiet: Quiet) -> bool
 }
 
 /// Whether the AOF may be outdated. After a full sync, or after being enabled, it is outdated until a rewrite succeeds.
-/// The server does not distinguish that rewrite, so any pending or failed rewrite counts.
+/// `INFO` does not distinguish that rewrite from a routine one, so any pending or failed rewrite counts.
 fn awaits_rewrite(ctx: Context<'_>) -> bool {
     let is = |field, value| {
         ctx.info(c"persistence", field)

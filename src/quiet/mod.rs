@@ -8,7 +8,8 @@
 //! contact with its [replicas], as in any restart, may have been replaced.
 //!
 //! So ordinary grants resume once all leases allowed by `lock.max-ttl` have expired, and quorum votes once those
-//! allowed by `lock.quorum-max-ttl` have. After a planned failover, a [proof] resumes ordinary grants sooner.
+//! allowed by `lock.quorum-max-ttl` have. After a planned failover, ordinary grants resume sooner if the old primary
+//! supplies a [proof] that no lock is missing.
 
 mod files;
 mod proof;
@@ -28,7 +29,8 @@ use settings::{has_needed_replicas, timing};
 use std::mem;
 
 impl Locks {
-    /// Starts the quiet times when the module is loaded, counting from the server's start.
+    /// Starts the pauses in granting and voting (the quiet times) when the module is loaded. They count from the
+    /// server's start.
     pub(crate) fn quiet_after_start(&mut self, ctx: Context<'_>) {
         self.find_files(ctx);
         if proof::is_linked(ctx) {
@@ -40,7 +42,8 @@ impl Locks {
         self.begin_quiet(ctx, uptime.saturating_sub(1).saturating_mul(1_000));
     }
 
-    /// Starts the quiet times for locks and votes, of which `passed_ms` have already elapsed.
+    /// Starts the pause in quorum voting and, on a primary with `lock.max-ttl`, the pause in granting locks.
+    /// `passed_ms` of each pause have already elapsed.
     fn begin_quiet(&mut self, ctx: Context<'_>, passed_ms: u64) {
         let now = monotonic_clock().as_millis();
         let votes = &mut self.quiet.votes;
@@ -58,7 +61,8 @@ impl Locks {
         self.write_markers(ctx);
     }
 
-    /// Ends the quiet times if the server is starting from an AOF that is known to be complete.
+    /// Ends the pauses in granting and voting (the quiet times) if the server is starting from an AOF that is known to
+    /// be complete.
     pub(crate) fn on_loading(&mut self, ctx: Context<'_>, begins_aof: bool) {
         if begins_aof && let Some(file) = self.quiet.safe_file.take() {
             if file.has_all_locks {
@@ -71,10 +75,10 @@ impl Locks {
         }
     }
 
-    /// Updates the quiet times on each cron tick.
+    /// Updates the pauses in granting and voting (the quiet times), and logs any change. Called on each cron tick.
     pub(crate) fn review_quiet(&mut self, ctx: Context<'_>) {
         if !mem::replace(&mut self.quiet.is_startup_done, true) {
-            // Startup is over. An AOF that is loaded later must not end the quiet time.
+            // Startup is over. An AOF that is loaded later must not end the pause in granting locks.
             self.quiet.safe_file = None;
             self.restore_markers(ctx);
         }
@@ -93,7 +97,7 @@ impl Locks {
         self.quiet.report.log_votes(ctx, self.quiet.votes);
     }
 
-    /// The lines of `LOCK.DOCTOR` on quiet times.
+    /// The `LOCK.DOCTOR` lines that explain a current pause in granting or voting.
     pub(crate) fn quiet_advice(&self) -> impl Iterator<Item = String> {
         let report = &self.quiet.report;
         let advice = report.advice(self.engine.quiet).into_iter();
@@ -111,8 +115,9 @@ impl Locks {
         }
     }
 
-    /// Updates the replica state after a change of settings or replicas. Warns if `min-replicas-to-write` is 0, since a
-    /// primary that is cut off would then keep granting.
+    /// Updates the replica state after a change of settings or replicas. Warns if a server with replicas and
+    /// `lock.max-ttl` does not enforce `min-replicas-to-write`, since a primary that is cut off would then keep
+    /// granting.
     pub(crate) fn check_replicas(&mut self, ctx: Context<'_>) {
         self.quiet.needed_replicas = settings::needed_replicas(ctx);
         let replicas = if self.quiet.needed_replicas > 0 {
@@ -134,7 +139,8 @@ impl Locks {
     }
 }
 
-/// Ends all quiet times, on an operator's assurance that no lock is missing and no other primary is granting.
+/// Ends the pauses in granting and voting, for `LOCK.QUIET END`. By sending that command, the operator asserts that no
+/// lock is missing and that no other primary is granting locks.
 pub(crate) fn end_quiet(ctx: Context<'_>, locks: &mut Locks) {
     locks.quiet.failover.isolation.reset();
     locks.quiet.failover.isolation.vouched_for();
@@ -144,10 +150,10 @@ pub(crate) fn end_quiet(ctx: Context<'_>, locks: &mut Locks) {
     locks.remove_markers(ctx);
 }
 
-/// Fails with `NOVOTE` during the quiet time for votes.
+/// Fails with `NOVOTE` while this node's voting is paused after a restart or promotion.
 ///
-/// The first call afterwards raises all tokens to this node's clock, since the node has forgotten earlier tokens and a
-/// coordinator's clock may be behind.
+/// The first call after the pause makes the node's current time the lower bound for new tokens, since the node has
+/// forgotten earlier tokens and a coordinator's clock may be behind.
 pub(crate) fn check_may_vote(locks: &mut Locks) -> Result<(), Error> {
     locks.quiet.report.is_node = true;
     if locks.votes_left_ms() > 0 {
@@ -157,7 +163,8 @@ pub(crate) fn check_may_vote(locks: &mut Locks) -> Result<(), Error> {
     Ok(())
 }
 
-/// Rejects a TTL above `lock.quorum-max-ttl`, which would outlast a restarted node's quiet time.
+/// Rejects a TTL above `lock.quorum-max-ttl`. A restarted node pauses voting only for that long, so a longer lease
+/// could still be valid when it votes again.
 pub(crate) fn check_quorum_ttl(locks: &Locks, ttl: Ttl) -> Result<(), Error> {
     if ttl.millis() > locks.quorum_max_ttl_ms {
         return Err(Error::TtlOverMax(locks.quorum_max_ttl_ms));

@@ -1,4 +1,8 @@
-//! Gives [`lock::failover`] the server's replication state, and carries proofs over the cluster bus.
+//! Creates, sends and verifies failover proofs. A proof is a demoted primary's evidence that its successor has every
+//! lock, so the successor can resume granting early.
+//!
+//! The rules are in [`lock::failover`]. This file supplies the server's replication state, and sends proofs over the
+//! cluster bus.
 
 use super::settings::timing;
 use crate::clock::clocks;
@@ -8,8 +12,8 @@ use lock::time::MonotonicMillis;
 use module_api::{Context, SyncRequests};
 use std::ffi::CStr;
 
-/// How long a demoted node keeps resending its proof. The cluster bus has no replies, and the new primary may reject
-/// the proof until its other replicas have connected.
+/// How long a demoted node keeps resending its `Proof` that the new primary has every lock. The cluster bus has no
+/// replies, and the new primary may reject the proof until its other replicas have connected.
 const SEND_FOR_MS: u64 = 10_000;
 
 impl Locks {
@@ -26,7 +30,8 @@ impl Locks {
         self.quiet.report.log(ctx, self.engine.quiet);
     }
 
-    /// Saves the state for a proof on demotion. Must be called before `Engine::demote` clears the quiet time.
+    /// Saves this server's state at its demotion, so that it can later prove that its successor has every lock. Must be
+    /// called before `Engine::demote`, which resets `engine.quiet`.
     pub(crate) fn keep_proof(&mut self, ctx: Context<'_>) {
         SyncRequests::flush(self);
         self.quiet.send_proof_until = None;
@@ -44,7 +49,8 @@ impl Locks {
         self.send_proof(ctx);
     }
 
-    /// Records the time if this primary has enough replicas: `min-replicas-to-write`, and at least one.
+    /// Records the current time as the last at which this primary had enough replicas, if it has at least one and meets
+    /// `min-replicas-to-write`. Does nothing without `lock.max-ttl`.
     pub(super) fn note_majority(&mut self, ctx: Context<'_>) {
         if self.engine.max_ttl.millis() == 0 || ctx.is_replica() {
             return;
@@ -58,7 +64,7 @@ impl Locks {
         }
     }
 
-    /// The proof for the server that took over from this one.
+    /// Returns this demoted primary's `Proof`, with which its successor can verify that no lock is missing.
     pub(crate) fn proof(&mut self, ctx: Context<'_>) -> Result<Proof, Rejection> {
         let (failover, now) = (&mut self.quiet.failover, clocks());
         if failover.proof(now) == Err(Rejection::NotFollowing) && is_linked(ctx) {
@@ -67,7 +73,8 @@ impl Locks {
         failover.proof(now)
     }
 
-    /// Records the new primary once this demoted server follows it. In a cluster, also sends it the proof.
+    /// Records which primary this demoted server replicates from, once the link is up. In a cluster, also sends that
+    /// primary the `Proof` that it has every lock.
     pub(super) fn send_proof(&mut self, ctx: Context<'_>) {
         if let Ok(proof) = self.proof(ctx)
             && ctx.is_in_cluster()
@@ -80,13 +87,14 @@ impl Locks {
         }
     }
 
-    /// Handles a proof from the cluster bus. Returns false if it is malformed or rejected.
+    /// Handles a cluster bus message with the old primary's `Proof` that no lock is missing. Returns false if the proof
+    /// is malformed or rejected.
     pub(crate) fn on_cluster_message(&mut self, ctx: Context<'_>, message: &[u8]) -> bool {
         Proof::parse(message).is_some_and(|proof| self.end_quiet_on_proof(ctx, &proof).is_ok())
     }
 
-    /// Verifies a proof, and ends the quiet time for ordinary locks. The one for votes continues, since a node's
-    /// in-memory vote state is not replicated.
+    /// Verifies the old primary's proof that no lock is missing, and resumes granting ordinary locks. Quorum voting
+    /// stays paused, since a node's in-memory vote state is not replicated.
     pub(crate) fn end_quiet_on_proof(
         &mut self,
         ctx: Context<'_>,

@@ -1,4 +1,5 @@
-//! Feeds this primary's replication state to [`lock::failover::Isolation`].
+//! Detects whether this primary may have been replaced while it was cut off from its replicas, by feeding its
+//! replication state to [`lock::failover::Isolation`].
 
 use super::proof::{number, position};
 use super::settings::timing;
@@ -20,7 +21,7 @@ impl Locks {
             let longest = self.engine.max_ttl.longest(now.monotonic.as_millis());
             isolation.review(seen, || timing(ctx, longest), now)
         } else {
-            // On a replica, leave the reset to `Failover::demoted`, which must read the state first.
+            // On a replica, `Failover::demoted` resets `isolation` instead, because it must read the old value first.
             if !ctx.is_replica() {
                 isolation.reset();
             }
@@ -33,7 +34,7 @@ impl Locks {
     }
 
     /// Records a replica's `PSYNC id offset`, where `offset` is the first byte that it lacks. For `SYNC` both are
-    /// empty, so the replica is not trusted.
+    /// empty, so the replica's history is unknown, and it may have followed another primary.
     pub(crate) fn note_sync_request(&mut self, id: &[u8], offset: &[u8]) {
         let from = || {
             Some(Position {
@@ -63,7 +64,8 @@ impl Locks {
     }
 }
 
-/// Reads lines such as `slave0:ip=10.0.0.2,port=6379,state=online,offset=42,lag=0`.
+/// Returns the offset that each online replica has acknowledged, from `INFO replication` lines such as
+/// `slave0:ip=10.0.0.2,port=6379,state=online,offset=42,lag=0`.
 fn acknowledged_offsets(ctx: Context<'_>) -> Vec<u64> {
     let line = |index| ctx.info(c"replication", &CString::new(format!("slave{index}")).ok()?);
     let offset = |line: String| {

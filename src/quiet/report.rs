@@ -1,4 +1,5 @@
-//! Reports the cause and remedy of a quiet time in the log, `INFO` and `LOCK.DOCTOR`.
+//! Reports why granting or voting is paused (a quiet time), and how to end the pause, in the log, `INFO` and
+//! `LOCK.DOCTOR`.
 
 use crate::clock::clocks;
 use lock::failover::Rejection;
@@ -6,7 +7,7 @@ use lock::quiet::{Doubt, Quiet};
 use module_api::Context;
 use std::mem::{self, discriminant};
 
-/// Why the server is in a quiet time. The discriminant is reported as `lock_quiet_reason` in `INFO`.
+/// Why the server has paused granting locks. The discriminant is reported as `lock_quiet_reason` in `INFO`.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Reason {
     #[default]
@@ -21,11 +22,11 @@ pub(crate) enum Reason {
 #[derive(Default)]
 pub(crate) struct Report {
     was_promoted: bool,
-    /// Why the last proof since the promotion was refused.
+    /// Why this server rejected the latest failover proof from the old primary, if it did. Cleared on promotion.
     rejection: Option<Rejection>,
     /// The reason that was last logged.
     logged: Reason,
-    /// Whether a coordinator has contacted this server. Messages about votes appear only if so.
+    /// Whether a quorum coordinator has contacted this server. A pause in voting is reported only if one has.
     pub(super) is_node: bool,
     has_logged_no_votes: bool,
 }
@@ -39,7 +40,8 @@ impl Report {
         };
     }
 
-    /// A proof is retried many times a second, so a repeated refusal is logged once.
+    /// Logs whether the old primary's failover proof was accepted. A proof is resent many times a second, so
+    /// consecutive rejections of the same kind are logged only once.
     pub(super) fn log_verdict(&mut self, ctx: Context<'_>, verdict: Result<(), Rejection>) {
         let before = mem::replace(&mut self.rejection, verdict.err());
         match verdict {
@@ -53,7 +55,7 @@ impl Report {
         }
     }
 
-    /// The cause of a quiet time, and its remedy.
+    /// Builds the text that explains why grants are paused, and how the pause can end.
     fn explain(&self, reason: Reason, quiet: Quiet) -> String {
         if reason == Reason::MayBeReplaced {
             return "it was without its replicas, and those that are back may have followed another primary meanwhile. \
@@ -103,7 +105,7 @@ impl Report {
         }
     }
 
-    /// The `LOCK.DOCTOR` line for a server in a quiet time.
+    /// The `LOCK.DOCTOR` line that explains why grants are paused. `None` if they are not paused.
     pub(super) fn advice(&self, quiet: Quiet) -> Option<String> {
         let reason = self.reason(quiet);
         (reason != Reason::NotQuiet).then(|| {
@@ -112,7 +114,7 @@ impl Report {
         })
     }
 
-    /// The line of `LOCK.DOCTOR`, if this is a node of a quorum that does not vote.
+    /// The `LOCK.DOCTOR` line for a quorum node whose voting is paused. `None` for any other server.
     pub(super) fn advice_on_votes(&self, votes: Quiet) -> Option<String> {
         Some(format!("This node {}", self.no_votes(votes)?))
     }
@@ -136,7 +138,7 @@ impl Report {
         })
     }
 
-    /// Writes to the log when a quiet time begins, ends, or has another reason.
+    /// Logs when a pause in granting locks begins or ends, or when its reason changes.
     pub(super) fn log(&mut self, ctx: Context<'_>, quiet: Quiet) {
         let reason = self.reason(quiet);
         if mem::replace(&mut self.logged, reason) == reason {
@@ -151,7 +153,8 @@ impl Report {
     }
 }
 
-/// Formats the remaining quiet time. Empty if it depends only on when the replicas respond.
+/// Formats the time until grants resume. Returns an empty string if there is no countdown, and the server is only
+/// waiting for its replicas to respond.
 fn time_left(quiet: Quiet, suffix: &str) -> String {
     let now = clocks();
     if quiet.doubt == Some(Doubt::Unconfirmed) && quiet.left_without_doubt(now) == 0 {

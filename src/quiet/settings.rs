@@ -1,4 +1,4 @@
-//! Reads the server settings that determine the quiet time.
+//! Reads the server settings that determine the quiet time, the pause in granting locks after a restart or failover.
 //!
 //! If `CONFIG` is disabled or renamed, the fallbacks err towards a longer wait.
 
@@ -11,10 +11,10 @@ use std::sync::OnceLock;
 const DEFAULT_LAG_S: u64 = 10;
 const DEFAULT_NODE_TIMEOUT_MS: u64 = 15_000;
 
-/// Computes the quiet time for leases of up to `longest_ms`.
+/// Computes how long to pause grants after a restart or failover, for leases of up to `longest_ms`.
 ///
-/// It adds the time for which the old primary may keep granting: until it notices that its replicas have left, which it
-/// checks once a second, or that it has lost its cluster.
+/// The pause is `longest_ms` plus the time for which the old primary may keep granting. The old primary stops when it
+/// notices that its replicas have left, which it checks once a second, or that it is cut off from its cluster.
 pub(super) fn timing(ctx: Context<'_>, longest_ms: u64) -> Timing {
     let lag = number(ctx, "min-replicas-max-lag", DEFAULT_LAG_S).saturating_add(2);
     let lag_ms = lag.saturating_mul(1_000);
@@ -30,13 +30,14 @@ pub(super) fn timing(ctx: Context<'_>, longest_ms: u64) -> Timing {
     }
 }
 
-/// `min-replicas-to-write`, if that is in force: `min-replicas-max-lag 0` switches it off.
+/// The value of `min-replicas-to-write`, or 0 if `min-replicas-max-lag 0` has disabled that check.
 pub(super) fn needed_replicas(ctx: Context<'_>) -> u64 {
     good_replicas(ctx).map_or(0, |_| number(ctx, "min-replicas-to-write", 1))
 }
 
-/// Reads a numeric setting. If `CONFIG` is unavailable, uses the startup configuration, but at least `assumed`, since a
-/// renamed `CONFIG` may have changed the value.
+/// Reads a numeric server setting. If `CONFIG` is unavailable, returns the larger of `assumed` and the value in the
+/// startup configuration. The startup value alone is not reliable, since it may have been changed through a renamed
+/// `CONFIG`.
 fn number(ctx: Context<'_>, name: &str, assumed: u64) -> u64 {
     static STARTUP: OnceLock<Startup> = OnceLock::new();
     ctx.setting(name).parse().unwrap_or_else(|_| {
@@ -46,7 +47,8 @@ fn number(ctx: Context<'_>, name: &str, assumed: u64) -> u64 {
     })
 }
 
-/// The server reports this count only while `min-replicas-to-write` is in force.
+/// The number of replicas whose lag is within `min-replicas-max-lag`. `None` unless `min-replicas-to-write` is in
+/// effect, since the server reports the number only then.
 fn good_replicas(ctx: Context<'_>) -> Option<u64> {
     let count = ctx.info(c"replication", c"min_slaves_good_slaves")?;
     Some(count.parse().unwrap_or(0))

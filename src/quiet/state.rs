@@ -1,4 +1,4 @@
-//! The module's state for quiet times.
+//! The module's state for quiet times, the pauses in granting and voting after a restart or failover.
 
 use super::report::Report;
 use crate::marker::Marker;
@@ -8,18 +8,19 @@ use lock::quiet::Quiet;
 use lock::time::MonotonicMillis;
 use module_api::SyncRequests;
 
-/// All quiet time state, except the countdown for ordinary locks, which is in the engine.
+/// The state of the pauses in granting and voting after a restart or failover. Only the countdown for non-quorum locks
+/// is kept elsewhere, in `Engine::quiet`.
 #[derive(Default)]
 pub(crate) struct QuietTimes {
-    /// The quiet time for quorum votes.
+    /// The pause in quorum voting after a restart or promotion.
     pub(super) votes: Quiet,
-    /// Set only during startup, and only if the settings make the AOF durable.
+    /// What the AOF is known to contain. `Some` only during startup, and only if the settings make the AOF durable.
     pub(super) safe_file: Option<SafeFile>,
     /// Whether startup is complete. Set on the first cron tick, which comes after the data is loaded.
     pub(super) is_startup_done: bool,
     /// Whether every write is synced to disk before its reply.
     pub(super) is_durable: bool,
-    /// A file that exists while the AOF may lack ordinary locks.
+    /// A file that exists while the AOF may lack non-quorum locks.
     pub(super) locks_marker: Marker,
     /// A file that exists while the AOF may lack quorum votes.
     pub(super) votes_marker: Marker,
@@ -30,12 +31,13 @@ pub(crate) struct QuietTimes {
     /// Whether a cluster message receiver is registered, after which the module cannot be unloaded.
     pub(crate) listens_to_cluster: bool,
     pub(crate) report: Report,
-    /// The setting `min-replicas-to-write`.
+    /// The value of `min-replicas-to-write`, or 0 if it is not in effect.
     pub(super) needed_replicas: u64,
     pub(crate) replicas: Replicas,
 }
 
-/// What the AOF is known to contain in full, and so which quiet times loading it may end.
+/// Whether the AOF is known to contain all locks, and all quorum votes. Loading it then ends the pause in granting or
+/// in voting, respectively.
 #[derive(Clone, Copy)]
 pub(super) struct SafeFile {
     pub(super) has_all_locks: bool,
@@ -48,7 +50,8 @@ pub(crate) enum Replicas {
     /// No replicas are required, and either none is connected or `lock.max-ttl` is unset.
     #[default]
     Irrelevant,
-    /// There are replicas, but none is required. The server would keep granting after one has taken over.
+    /// Replicas are connected and `lock.max-ttl` is set, but `min-replicas-to-write` is not in effect. The server would
+    /// keep granting locks after a replica has taken over.
     Unneeded,
     /// `min-replicas-to-write` is in force, so the server refuses writes without enough replicas.
     Needed,

@@ -9,8 +9,8 @@ use std::io::{self, ErrorKind};
 use std::ptr::NonNull;
 
 impl Context<'_> {
-    /// Calls `look` with the name of the current command's ACL user. The name is empty if another module made the call
-    /// without a user, which the server treats as unrestricted.
+    /// Calls `look` with the name of the current command's ACL user. The name is empty if another module called the
+    /// command without a user. The server applies no ACL rules to such a call.
     pub fn with_user<R>(self, look: impl FnOnce(&[u8]) -> R) -> R {
         // SAFETY: the context is valid and has no automatic memory management, so we own the returned string.
         // `GetCurrentUserName` dereferences the user unchecked (redis#13619), so it is called only if there is one.
@@ -27,11 +27,11 @@ impl Context<'_> {
         look(name.as_ref().map_or(&[], |name| name.as_str().bytes()))
     }
 
-    /// Whether the internal client of a script or module call has a user.
+    /// Whether the internal client that runs a script's or module's commands has an ACL user.
     ///
-    /// The only way to find out is to call a nonexistent command with the `C` flag: without a user, that fails before
-    /// the command lookup. Redis before 7.0.6 looks the command up first, so there we assume that only scripts have a
-    /// user.
+    /// The only way to find out is to call a nonexistent command with the `C` flag, which enables ACL checks. With a
+    /// user, the error is "not found". Without one, the call fails before the command lookup. Redis before 7.0.6 looks
+    /// the command up first, so there we assume that only scripts have a user.
     fn internal_client_has_user(self) -> bool {
         // SAFETY: the context is valid and the format takes no arguments. No command has this name, so no key is
         // touched and there is no reply to free.
@@ -48,9 +48,11 @@ impl Context<'_> {
         io::Error::last_os_error().kind() == ErrorKind::NotFound
     }
 
-    /// Whether the ACL lists a user. It does not list those that other modules create.
+    /// Whether `user` exists in the server's ACL. Users that other modules create are not in the ACL. An empty name,
+    /// which means an unrestricted caller, counts as existing.
     pub fn is_in_acl(self, user: &[u8]) -> bool {
-        // The default user cannot be deleted, and looking it up would add 3 % to the cost of each wait.
+        // Skip the lookup for the default user, which cannot be deleted. The lookup would add 3 % to the cost of each
+        // request that waits for a lock.
         user == b"default" || with_acl_user(user, |_| OK).is_some()
     }
 
@@ -73,8 +75,8 @@ impl Context<'_> {
         Self::may_use(user, key, flags).unwrap_or(false)
     }
 
-    /// Whether the current command's `user` may read `key`. For a user that the ACL does not list, checks the command
-    /// `reader` on that key instead.
+    /// Whether `user`, who sent the current command, may read `key`. If the user is not in the ACL, because a module
+    /// created it, checks instead whether it may run the read command `reader` on that key.
     pub fn may_read(self, user: &[u8], key: &[u8], reader: &CStr) -> bool {
         let key = OwnedStr::new(key);
         Self::may_use(user, key.as_str(), raw::REDISMODULE_CMD_KEY_ACCESS)
@@ -92,8 +94,8 @@ impl Context<'_> {
         })
     }
 
-    /// Whether the current command's `user` may publish to `channel`. The fallback checks `SUBSCRIBE`, which uses the
-    /// same ACL channel patterns.
+    /// Whether `user`, who sent the current command, may publish to `channel`. If the user is not in the ACL, checks
+    /// instead whether it may `SUBSCRIBE`, which uses the same ACL channel patterns.
     pub fn may_publish(self, user: &[u8], channel: &[u8]) -> bool {
         let flags = raw::REDISMODULE_CMD_CHANNEL_PUBLISH;
         let channel = OwnedStr::new(channel);
@@ -108,8 +110,8 @@ impl Context<'_> {
         .unwrap_or_else(|| self.may_run(c"SUBSCRIBE", channel.as_str()))
     }
 
-    /// Checks by a dry run whether the client may run `command argument`. This is the only check for a user that the
-    /// ACL does not list. Always false before Redis 7.2.
+    /// Checks by a dry run whether the client may run `command argument`. There is no other way to check the
+    /// permissions of a user that a module created. Always false before Redis 7.2.
     fn may_run(self, command: &CStr, argument: Str<'_>) -> bool {
         // SAFETY: the context and `argument` are valid, and match the format. The `D` flag makes it a dry run, so no
         // key is touched. Any reply is freed here.
@@ -130,7 +132,8 @@ impl Context<'_> {
     }
 }
 
-/// Looks up an ACL user, and returns whether `ask` returns `OK` for it. `None` if the ACL does not list the user.
+/// Looks up an ACL user, and returns whether `ask` returns `OK` for it. Returns `None` for an unknown user, except that
+/// an empty name gives `Some(true)`.
 fn with_acl_user(name: &[u8], ask: impl FnOnce(*mut raw::RedisModuleUser) -> i32) -> Option<bool> {
     let name = OwnedStr::new(name);
     // SAFETY: `name` is a live string. The returned user is freed once, after its last use.
@@ -139,7 +142,7 @@ fn with_acl_user(name: &[u8], ask: impl FnOnce(*mut raw::RedisModuleUser) -> i32
             name.as_str().as_raw()
         ));
         if user.is_null() {
-            // No user means no restrictions, see `with_user`.
+            // An empty name means that the caller has no ACL user, and so is unrestricted. See `with_user`.
             return name.as_str().bytes().is_empty().then_some(true);
         }
         let answer = ask(user);

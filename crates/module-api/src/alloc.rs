@@ -1,4 +1,4 @@
-//! The server's allocator, for types of any alignment.
+//! A global allocator that uses the server's allocator, and supports types of any alignment.
 
 use redis_module::alloc::RedisAlloc;
 use std::alloc::{GlobalAlloc, Layout};

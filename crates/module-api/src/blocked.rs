@@ -64,7 +64,8 @@ impl<M: Module> Blocked<M> {
         self.unblock(Some(Sent(Some(message))));
     }
 
-    /// Returns the handle without replying, for a client that has disconnected or already has its reply.
+    /// Gives the handle back to the server without sending a reply. Use it for a client that has disconnected or
+    /// already has its reply.
     pub fn release(mut self) {
         self.unblock(None);
     }
@@ -147,8 +148,8 @@ unsafe extern "C" fn on_disconnect<M: Module>(
     });
 }
 
-/// Tells the module that a client has stopped waiting, and returns its timeout reply. The module may already have
-/// unblocked it.
+/// Tells the module that a blocked client has stopped waiting, and returns the reply that the client would get after a
+/// timeout. The module may already have unblocked the client.
 fn leave<M: Module>(ctx: Context<'_>, handle: *mut raw::RedisModuleBlockedClient) -> Reply {
     with_state::<M, _>(|shared| {
         let reply = shared.module.on_client_gone(Handle(handle as usize));
@@ -158,7 +159,8 @@ fn leave<M: Module>(ctx: Context<'_>, handle: *mut raw::RedisModuleBlockedClient
     .unwrap_or(Reply::Nil)
 }
 
-/// The callback that frees a reply's private data, whether or not the reply was sent.
+/// The callback that frees the message passed to `UnblockClient`, by handing it to `Module::on_answered`. The server
+/// calls it whether or not the reply was sent.
 unsafe extern "C" fn on_free<M: Module>(ctx: *mut raw::RedisModuleCtx, data: *mut c_void) {
     guard(|| {
         // SAFETY: `data` is the box that `unblock` leaked, and the server passes it here once, after any `on_reply`.

@@ -67,7 +67,7 @@ pub fn call(ctx: Context<'_>, command: &CStr, flags: &CStr, words: &[&[u8]]) -> 
     assert_closed();
     let words: Vec<OwnedStr> = words.iter().map(|word| OwnedStr::new(word)).collect();
     let mut raw: Vec<_> = words.iter().map(|word| word.as_str().as_raw()).collect();
-    // The flags consume no arguments. Only `v` does: a pointer and a count.
+    // Build the `RM_Call` format. Only its `v` consumes arguments: a pointer to the strings, and their count.
     let format = [flags.to_bytes(), b"v\0"].concat();
     // SAFETY: the context, `command` and `words` are valid, the format is NUL-terminated, and `v` gets its two
     // arguments. `errno` is read before any other call. The reply is copied before it is freed.

@@ -22,7 +22,8 @@ pub enum Called {
     Failed(String),
     /// The command failed without an error message. The caller must still reply.
     Unanswered,
-    /// The command was not run, because it could not be kept from blocking. The caller must still reply.
+    /// The command was not run, because it might block, and the script that would prevent blocking could not be
+    /// started. The caller must still reply.
     MayBlock,
 }
 
@@ -42,8 +43,8 @@ impl<'c> Context<'c> {
     /// Whether the command comes directly from a connection. Scripts and other modules use an internal client, and the
     /// server does not reveal the connection behind it.
     pub fn has_connection(self) -> bool {
-        // Some servers list internal clients among the connections, so the client id is not enough. A real connection
-        // has `DENY_BLOCKING` only in a transaction.
+        // Some servers list internal clients among the connections, so looking up the client id is not enough.
+        // `DENY_BLOCKING` outside a transaction also reveals an internal client.
         let is_internal = self.is_in_script()
             || IS_RUNNING.0.get()
             || self.has_flag(raw::REDISMODULE_CTX_FLAGS_DENY_BLOCKING) && !self.is_in_transaction();
@@ -126,7 +127,7 @@ impl<'c> Context<'c> {
     }
 
     /// Like [`answer_by`](Self::answer_by), but for another module's command, which may try to block regardless of its
-    /// flags.
+    /// flags. Outside a transaction the command is run inside a script, where the server forbids blocking.
     pub fn answer_by_foreign(self, command: &CStr, args: &Args<'_>, memory: Memory) -> Called {
         let answer = || self.answer_by(command, args, memory);
         if self.is_in_transaction() && !self.is_in_script() {

@@ -1,4 +1,4 @@
-//! The one place where clocks are read.
+//! Reads the wall clock and the monotonic clock.
 
 use super::api::api;
 use redis_module::raw;
@@ -14,7 +14,7 @@ pub fn wall_clock() -> u64 {
         let functions = raw::RedisModule_Microseconds.zip(raw::RedisModule_CachedMicroseconds);
         functions.map(|(now, seen)| now().max(seen()).cast_unsigned())
     };
-    // Redis 7.0 has neither function.
+    // Redis 7.0 has neither `Microseconds` nor `CachedMicroseconds`, so read the system clock there.
     from_server.unwrap_or_else(|| {
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
         u64::try_from(since_epoch.unwrap_or_default().as_micros()).unwrap_or(u64::MAX)

@@ -9,8 +9,9 @@ use redis_module::raw;
 use std::ffi::c_char;
 use std::{ptr, slice};
 
-/// Message types are shared by all modules whose names are not nine characters long. A high number makes a collision
-/// unlikely.
+/// The type number of this module's cluster bus messages. The server can tell modules apart on the bus only if their
+/// names have exactly nine characters, and all other modules share one set of type numbers. A high number makes a
+/// collision unlikely.
 const MESSAGE_TYPE: u8 = 0xd7;
 
 const NODE_ID_LEN: usize = 40;

@@ -35,7 +35,8 @@ impl<M: Module> Entry<M> {
 
 /// The error reply after a panic.
 pub(crate) const INTERNAL: &CStr = c"ERR internal error, see the log of the server";
-/// The error reply to a nested command, which is called while the module's state is borrowed.
+/// The error reply to a command that is called from inside another of the module's callbacks, while the module's state
+/// is still borrowed.
 const NESTED: &CStr = c"ERR lock commands can't run inside a lock keyspace notification";
 
 /// The C entry point of a command.
@@ -65,7 +66,8 @@ unsafe extern "C" fn handle<M: Module, C: Command<M>>(
         }
         is_answered = true;
         match outcome {
-            // The callback may re-enter this module, through a command or a keyspace event.
+            // `answer` runs only now that the state is released, because it may re-enter this module through a command
+            // or a keyspace event.
             Some(Ok(Reply::After(answer))) => answer(ctx, args),
             Some(Ok(reply)) => send(ctx, reply),
             Some(Err(error)) => send_error(ctx, &error),

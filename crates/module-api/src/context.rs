@@ -15,7 +15,7 @@ pub struct Context<'c> {
 }
 
 impl Context<'_> {
-    /// Returns `None` for a null pointer.
+    /// Wraps a raw context. Returns `None` for a null pointer.
     ///
     /// # Safety
     /// `raw` must stay valid for `'c`. It is either the context of the running callback, or a detached context that

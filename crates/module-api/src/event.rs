@@ -44,7 +44,8 @@ pub enum Topic {
     Role,
     /// `CONFIG SET`.
     Settings,
-    /// Atomic slot migrations away from this node, since Redis 8.4. No event reports the individual keys.
+    /// Slots being removed from this node after an atomic slot migration, since Redis 8.4. The server sends no event
+    /// for the individual keys in those slots.
     Slots,
     /// `SWAPDB`.
     Swaps,
@@ -72,7 +73,7 @@ impl Topic {
             Self::Replicas => raw::REDISMODULE_EVENT_REPLICA_CHANGE,
             Self::Role => raw::REDISMODULE_EVENT_REPLICATION_ROLE_CHANGED,
             Self::Settings => raw::REDISMODULE_EVENT_CONFIG,
-            // Valkey instead reports each key that leaves with its slot.
+            // Valkey has no such event. It sends a separate event for each key of a migrated slot.
             Self::Slots if is_valkey() => return None,
             Self::KeyEvents(_) => return None,
             Self::Slots => raw::REDISMODULE_EVENT_CLUSTER_SLOT_MIGRATION_TRIM,
@@ -129,9 +130,9 @@ impl Context<'_> {
         }
     }
 
-    /// Takes the next key that expired lazily when the module accessed it. Its event could not be delivered, because
-    /// the module's state was borrowed. A subscriber to [`Topic::Keys`] must drain these after each command, or they
-    /// accumulate.
+    /// Pops the database and name of a key that expired lazily while the module was accessing it. The expiry event
+    /// could not be delivered then, because the module's state was borrowed. A subscriber to [`Topic::Keys`] must pop
+    /// all such keys after each command, or they accumulate.
     pub fn next_expired(self) -> Option<KeyName> {
         EXPIRED.0.borrow_mut().pop()
     }
@@ -151,7 +152,7 @@ fn flags_of(classes: &[EventClass]) -> c_int {
 /// A database number and a key name.
 type KeyName = (i32, Box<[u8]>);
 
-/// See [`Context::next_expired`].
+/// Expired keys whose event could not be delivered to the module. See [`Context::next_expired`].
 static EXPIRED: MainThread<RefCell<Vec<KeyName>>> = MainThread(RefCell::new(Vec::new()));
 
 /// The callback for keyspace notifications.
@@ -162,7 +163,8 @@ unsafe extern "C" fn on_keyspace_event<M: Module>(
     key: *mut raw::RedisModuleString,
 ) -> c_int {
     guard(|| {
-        // If the state is borrowed, this module caused the event, which can be skipped.
+        // `with_state` skips the event if the state is already borrowed. That is harmless, because it means that this
+        // module caused the event itself.
         with_state::<M, _>(|shared| {
             // SAFETY: context, key and name live until this function returns; names end with a NUL.
             let (ctx, key, event) = unsafe {

@@ -18,11 +18,12 @@ use std::ptr::NonNull;
 
 const SCRIPT: &[u8] = b"return redis.pcall('PING')";
 
-/// A `&mut dyn FnMut()` on the stack of [`in_script`], until the filter has taken it.
+/// Points to the closure that the command filter should run: a `&mut dyn FnMut()` on the stack of [`in_script`]. The
+/// filter clears the pointer when it runs the closure.
 static WORK: MainThread<Cell<Option<NonNull<()>>>> = MainThread(Cell::new(None));
 
-/// Runs `work` inside the current script, or inside a new one. Returns `None` if no script can be started. Must not be
-/// called directly in a transaction.
+/// Runs `work` inside the current script, or inside a new one. Returns `None` if no script can be started. In a
+/// transaction, call it only if a script is already running.
 pub(crate) fn in_script<R>(ctx: Context<'_>, work: impl Fn() -> R) -> Option<R> {
     let mut filter = Filter::default();
     filter.start::<Script>(ctx);
@@ -35,7 +36,7 @@ pub(crate) fn in_script<R>(ctx: Context<'_>, work: impl Fn() -> R) -> Option<R> 
     WORK.0.set(Some(NonNull::from(&mut work).cast()));
     {
         defer! { WORK.0.set(None) }
-        // Without "!", nothing that happens inside the call would be replicated.
+        // The `!` flag is needed so that the writes made by `work` are replicated.
         call(ctx, c"EVAL_RO", c"!E", &[SCRIPT, b"0"]);
     }
     result
@@ -52,8 +53,8 @@ impl Listener for Script {
             // SAFETY: `in_script` stored a pointer of this type, and clears it before the closure goes out of scope.
             unsafe { work.cast::<&mut dyn FnMut()>().as_mut()() };
         } else if command.starts_script() {
-            // A nested script crashes the server. A filter cannot reject a command, so rename it: the "unknown command"
-            // error then quotes this explanation.
+            // A nested script would crash the server. A filter cannot reject a command, so replace the command's name
+            // with an explanation, which the server then quotes in its "unknown command" error.
             command.rename(b"(a guarded command can start a script only in a transaction)");
         } else if breaks_script(command) {
             command.rename(b"(a guarded command can send this one only in a transaction)");
@@ -61,8 +62,8 @@ impl Listener for Script {
     }
 }
 
-/// Whether this server crashes if a module sends the command while a script runs. Commands that it survives are let
-/// through, even those that a script itself may not send.
+/// Whether this server would crash if a module called `command` while a script is running. Returns false for all other
+/// commands, even those that a script itself is not allowed to call.
 fn breaks_script(command: Incoming<'_>) -> bool {
     let is = |name: &[u8], subcommands: &[&[u8]]| {
         command.is(name) && subcommands.iter().any(|word| command.has(1, word))
@@ -78,7 +79,8 @@ fn breaks_script(command: Incoming<'_>) -> bool {
         return is_valkey()
             && names.any(|name| name.eq_ignore_ascii_case(b"lua-enable-insecure-api"));
     }
-    // Before 9.1, Valkey asserts that these come from the script's own client.
+    // Before 9.1, Valkey fails an assertion if `WAIT` or `WAITAOF` comes from any client but the running script's own.
+    // Those versions are recognized by having no Lua module.
     if command.is(b"WAIT") || command.is(b"WAITAOF") {
         return is_valkey() && !has_lua_module();
     }

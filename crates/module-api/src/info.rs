@@ -1,4 +1,4 @@
-//! The section of a module in `INFO`.
+//! Adds the module's section to `INFO`, and reads numbers from other sections.
 
 use super::api::{OK, api};
 use super::context::Context;
@@ -9,7 +9,7 @@ use redis_module::raw;
 use std::ffi::{CStr, CString, c_int};
 use std::ptr;
 
-/// Adds the section to the server's `INFO`.
+/// Registers the callback that adds the module's section to `INFO`.
 pub(crate) fn register<M: Module>(ctx: Context<'_>) -> Result<(), String> {
     // SAFETY: this is the loading module's context, and the callback has the expected signature.
     if unsafe {

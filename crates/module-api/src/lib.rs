@@ -6,7 +6,7 @@
 //! For each request, this crate borrows the module's state, and calls [`Command::run`] with a [`Context`] and the
 //! [`Args`]. The command reads and writes through a [`Key`], and returns a [`Reply`] or keeps its client [`Blocked`].
 //! The crate then rearms the module's timer, releases the state, and sends the queued keyspace notifications and the
-//! reply. Notifications wait that long because their subscribers may call back into the module.
+//! reply. Notifications are delayed until then because their subscribers may call back into the module.
 //!
 //! Callbacks run under a panic guard, so no panic unwinds into C.
 

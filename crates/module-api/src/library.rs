@@ -10,7 +10,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::sync::OnceLock;
 
-/// The library's device and inode at its first load. They cannot be reused while the library is mapped.
+/// The device and inode numbers of the library file at its first load. No other file can get the same numbers while the
+/// library is mapped.
 static FILE: OnceLock<Option<(u64, u64)>> = OnceLock::new();
 
 /// Fails if the library file was replaced since this code was first loaded.

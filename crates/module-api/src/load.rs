@@ -1,4 +1,4 @@
-//! Loading and unloading.
+//! Loading and unloading of a module, and the `module!` macro that defines its entry points.
 
 use super::api::{ERR, OK, api, first_missing, is_valkey};
 use super::args::Args;
@@ -20,8 +20,8 @@ use std::ffi::c_int;
 const OPTIONS: c_int = raw::REDISMODULE_OPTION_NO_IMPLICIT_SIGNAL_MODIFIED.cast_signed();
 
 /// `VALKEYMODULE_OPTIONS_HANDLE_ATOMIC_SLOT_MIGRATION`, which allows atomic slot migrations while this module is
-/// loaded. Valkey pauses writes for the switch, and emits an event for each key that it then deletes. The bit does not
-/// have this meaning on Redis.
+/// loaded. Valkey pauses writes while a slot changes owner, and emits an event for each key that it then deletes. The
+/// bit does not have this meaning on Redis.
 const VALKEY_OPTIONS: c_int = 1 << 5;
 
 /// Defines the global state, the allocator and the entry points for a type that implements [`Module`]. Use it once per
@@ -119,7 +119,7 @@ fn clean_up<M: Module>() {
 /// Only the server may call this.
 #[doc(hidden)]
 pub unsafe fn on_unload<M: Module>() -> c_int {
-    // Unloading from inside a guarded command would return into unmapped code.
+    // Refuse to unload while a command is running under `LOCK.GUARD`: that command would return into unmapped code.
     if IS_RUNNING.0.get() {
         return ERR;
     }
@@ -147,7 +147,7 @@ fn load<M: Module>(ctx: Context<'_>, mut args: Args<'_>) -> Result<(), String> {
         register(ctx, M::CATEGORY, entry.spec, entry.since, entry.handler)?;
     }
     info::register::<M>(ctx)?;
-    // The timer is checked on every cron tick.
+    // Every module needs the cron event, on which its timer is rearmed if late, or stopped if unneeded.
     if !ctx.listen::<M>(Topic::Cron) {
         return Err("can't subscribe to the server's cron event".to_owned());
     }

@@ -24,18 +24,20 @@ pub trait Module: Default + Stated {
     const TITLE: &'static str;
     /// The version, as `major.minor.patch`.
     const VERSION: &'static str;
-    /// The ACL category of all its commands.
+    /// The ACL category of all the module's commands.
     const CATEGORY: &'static CStr;
     const COMMANDS: &'static [Entry<Self>];
     const SETTINGS: &'static [Setting<Self>];
-    /// Commands that only programs of earlier releases use.
+    /// Deprecated commands, kept for programs that were written for earlier releases.
     const DEPRECATED_COMMANDS: &'static [Entry<Self>] = &[];
-    /// Settings that only configurations of earlier releases use. The log does not list them.
+    /// Deprecated settings, kept so that old configuration files still work. They are left out of the settings that are
+    /// logged at load time.
     const DEPRECATED_SETTINGS: &'static [Setting<Self>] = &[];
 
     /// The error type of the module's commands.
     type Error: Failure;
-    /// The value that unblocks a client. It is passed to `reply`, and then to `on_answered`.
+    /// The value that the module passes when it unblocks a client. `reply` builds the client's reply from it, and
+    /// `on_answered` then consumes it.
     type Message;
 
     /// Called at load time, after the settings have been applied. An error aborts the load.
@@ -46,11 +48,12 @@ pub trait Module: Default + Stated {
         true
     }
 
-    /// Returns when the timer should next fire. Called after anything that may change that, so it is also the place to
-    /// start subscriptions.
+    /// Returns when the timer should next fire. It is called after every command or event that may have scheduled work,
+    /// so a module can also start its event subscriptions here.
     fn next_wakeup(&mut self, ctx: Context<'_>) -> Wakeup;
 
-    /// Runs the work that is due. Returns false if the server refuses writes, in which case it is called again soon.
+    /// Runs the work that is due when the timer fires. Returns false if the server refuses writes, in which case
+    /// `on_timer` is called again soon.
     fn on_timer(&mut self, ctx: Context<'_>) -> bool;
 
     /// Handles a subscribed server event, and must not write. Returns whether to reschedule the timer.
@@ -66,7 +69,8 @@ pub trait Module: Default + Stated {
     /// [`SyncRequests`](crate::SyncRequests).
     fn on_sync_request(&mut self, _id: &[u8], _offset: &[u8]) {}
 
-    /// Called for each incoming command while a [`Filter`](crate::Filter) is listening.
+    /// Called for each incoming command while a [`Filter`](crate::Filter) is listening, except while a script or a
+    /// transaction is running.
     fn on_command(&mut self, _command: Incoming<'_>) {}
 
     /// Called when a descriptor registered with [`EventLoop::watch`](crate::EventLoop::watch) is ready.
@@ -94,8 +98,8 @@ pub trait Stated: Sized + 'static {
         Self: Module;
 }
 
-/// When the timer should next fire: at the earliest of these deadlines. They are absolute, so no clock is read unless
-/// they change.
+/// When the timer should next fire: immediately if `at_once` is set, otherwise at the earlier of the two deadlines. The
+/// deadlines are absolute, so an unchanged `Wakeup` can be recognized without reading a clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Wakeup {
     pub at_once: bool,
@@ -189,7 +193,7 @@ impl<M> Setting<M> {
 pub enum Event<'e> {
     /// The client with this id has disconnected.
     ClientGone(u64),
-    /// See [`Context::listen_to_cluster`].
+    /// A message has arrived over the cluster bus. See [`Context::listen_to_cluster`].
     ClusterMessage(&'e [u8]),
     Cron,
     /// The event loop is about to wait for something to happen.

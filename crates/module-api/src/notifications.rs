@@ -109,7 +109,8 @@ pub(crate) fn flush(ctx: Context<'_>) -> bool {
         match notification {
             Notification::Events(db, key, events) if db == ctx.db() => send(ctx, &key, &events),
             Notification::Events(db, key, events) => ctx.in_db(db, || send(ctx, &key, &events)),
-            // Before Redis 7.2, the message could end up inside the transaction's reply (redis#12326).
+            // Requeue the message for the timer to publish. Before Redis 7.2, publishing it now could put it inside the
+            // transaction's reply (redis#12326).
             Notification::Message(..) if ctx.is_in_transaction() && !defers_messages() => {
                 PENDING.0.borrow_mut().push_back(notification);
             }
@@ -142,7 +143,8 @@ fn send(ctx: Context<'_>, key: &OwnedStr, events: &Events) {
     }
 }
 
-/// Whether the server keeps messages out of the reply of a transaction that publishes them: from 7.2 on.
+/// Whether the server delays a Pub/Sub message until the reply of the transaction that publishes it is complete. Redis
+/// does so since 7.2, which is detected by an API function of that version.
 fn defers_messages() -> bool {
     // SAFETY: the server writes this function pointer only at load time.
     unsafe { raw::RedisModule_AddPostNotificationJob }.is_some()
@@ -159,8 +161,8 @@ fn publish(ctx: Context<'_>, channel: Str<'_>, message: Str<'_>) {
     }
 }
 
-/// Whether a received event is the one that this module is currently sending. It compares addresses, since other
-/// senders use their own copies of the name.
+/// Whether a received event is the one that this module is currently sending. The event names are compared by address,
+/// since other senders use their own copies of a name.
 pub(crate) fn is_own(event: &CStr) -> bool {
     SENDING.0.get() == event.as_ptr()
 }

@@ -14,9 +14,9 @@ use std::ffi::{CStr, c_char, c_void};
 use std::marker::PhantomData;
 use std::{mem, ptr};
 
-/// The exported accessor for a setting. Sets it unless the value is null, and returns its current value, or null on
-/// error. The result is valid until the next call. Modules of different releases call each other, so a changed
-/// signature needs a new export name.
+/// The function through which other modules read and change a setting. It takes the setting's name and a new value, or
+/// null to only read. It returns the current value, which is valid until the next call, or null on error. Modules of
+/// different releases call each other, so a changed signature needs a new export name.
 type Access =
     unsafe extern "C" fn(*const c_char, *mut raw::RedisModuleString) -> *mut raw::RedisModuleString;
 
@@ -36,7 +36,8 @@ pub struct SharedSettings<'c> {
 }
 
 impl<'c> Context<'c> {
-    /// Lets other modules read and change the settings of this one. False if another module does so already.
+    /// Lets other modules read and change this module's settings. Returns false if another module already shares its
+    /// own settings.
     pub fn share_settings<M: Module>(self) -> bool {
         let function = access::<M> as Access as *mut c_void;
         // SAFETY: the context is valid, and the name is static. The server forgets both when the module is unloaded.
@@ -49,7 +50,8 @@ impl<'c> Context<'c> {
         }
     }
 
-    /// The settings that another module shares. From now on, the server refuses to unload that module before this one.
+    /// Returns the settings that another module shares, if there is such a module. After this call, the server refuses
+    /// to unload that module before this one.
     pub fn shared_settings(self) -> Option<SharedSettings<'c>> {
         // SAFETY: the context is valid. The result is null, or the function that `share_settings` exported.
         let access = unsafe {

@@ -84,8 +84,8 @@ mod linux {
             let _ = timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once);
         }
 
-        /// A context for setting server timers. It must not be used to write, because those writes would not be
-        /// replicated.
+        /// The detached context, for creating and stopping server timers. It must not be used to write keys, because
+        /// those writes would not be replicated.
         pub(crate) fn context(&self) -> Option<Context<'_>> {
             // SAFETY: the server made the context for this module, and it is freed with `self`.
             unsafe { Context::from_raw(self.context.as_ptr()) }
@@ -110,8 +110,8 @@ mod linux {
             // SAFETY: the server calls this only for a registered descriptor, and ours is unregistered before it is
             // closed.
             let timer = unsafe { BorrowedFd::borrow_raw(fd) };
-            // Reading clears the readiness, which would otherwise trigger again at once. It fails if the timer was
-            // reset since the server polled, and then nothing is due.
+            // Reading the `timerfd` clears its readiness, so the event loop does not call back again at once. The read
+            // fails if the timer was reset since the server polled, and then nothing is due.
             if read(timer, &mut [0; size_of::<u64>()]).is_ok() {
                 W::wake_up();
             }

@@ -20,8 +20,8 @@ pub enum Reply {
     Map(Vec<(Reply, Reply)>),
     /// No reply is sent now: the client is blocked, or the server has already replied.
     Later,
-    /// This function sends the reply. It runs after the module's state is released and all keys are closed, so it may
-    /// call commands.
+    /// The contained function sends the reply. It runs after the module's state is released and all keys are closed, so
+    /// it may call commands.
     After(fn(Context<'_>, Args<'_>)),
 }
 
@@ -109,7 +109,7 @@ pub fn send_error(ctx: Context<'_>, error: &impl Failure) {
     send_text(ctx, &text);
 }
 
-/// Sends an error of this text to the client of `ctx`.
+/// Sends `text` as an error reply to the client of `ctx`.
 pub(crate) fn send_text(ctx: Context<'_>, text: &CStr) {
     // SAFETY: the context is valid and the text ends with a NUL.
     unsafe { api!(RedisModule_ReplyWithError(ctx.as_raw(), text.as_ptr())) };

@@ -14,7 +14,7 @@ use redis_module::raw;
 use std::ffi::{CStr, c_char, c_int, c_longlong, c_void};
 use std::ptr;
 
-/// Values as text, the way `CONFIG` shows them.
+/// Reads and writes a setting's value as text, in the format that `CONFIG` uses.
 impl<M> Setting<M> {
     /// The name, without the module prefix.
     pub fn name(&self) -> &'static CStr {
@@ -138,7 +138,7 @@ fn load_arguments<M: Module>(args: &mut Args<'_>) -> Result<Vec<(&'static CStr, 
     Ok(given)
 }
 
-/// Registers a setting. `given` is its load argument, which replaces the default.
+/// Registers a setting. `given` is its value from the module's load arguments, if any, and replaces the default.
 fn add<M: Module>(ctx: Context<'_>, setting: &'static Setting<M>, given: Option<i64>) -> c_int {
     let (raw_ctx, name) = (ctx.as_raw(), setting.name.as_ptr());
     let data = ptr::from_ref(setting).cast_mut().cast();
@@ -146,8 +146,9 @@ fn add<M: Module>(ctx: Context<'_>, setting: &'static Setting<M>, given: Option<
     // `data` points to a static.
     unsafe {
         match setting.value {
-            // Register sizes as strings, so that `CONFIG REWRITE` writes plain bytes. It would write a native memory
-            // setting with a unit, which an older module rejects after a rollback.
+            // Register sizes as string settings, so that `CONFIG REWRITE` writes a plain number of bytes. With the
+            // server's memory type it would write a unit such as `mb`, which an older version of the module rejects
+            // after a rollback.
             SettingValue::Number { default, .. } if setting.is_size() => {
                 let default = format!("{}\0", given.unwrap_or(default));
                 api!(RedisModule_RegisterStringConfig(
@@ -211,7 +212,8 @@ pub(crate) fn describe<M: Module>(module: &mut M) -> String {
     numbers.collect::<Vec<_>>().join(", ")
 }
 
-/// Calls `f` with a callback's setting and the module's state. Returns `None` if the state is borrowed.
+/// Calls `f` with the `Setting` that `data` points to, and the module's state. Returns `None` if the state is already
+/// borrowed.
 ///
 /// # Safety
 /// `data` must be the pointer that [`add`] registered.

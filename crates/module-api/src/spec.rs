@@ -131,7 +131,7 @@ impl ArgSpec {
         }
     }
 
-    /// Marks the argument as not optional, as an alternative in [`one_of`](Self::one_of) must be.
+    /// Marks the argument as required. Use it for each alternative of [`one_of`](Self::one_of).
     #[must_use]
     pub const fn choice(self) -> Self {
         Self {
@@ -154,7 +154,7 @@ impl ArgSpec {
         }
     }
 
-    /// Arguments that belong together.
+    /// A required group of arguments that are given in sequence.
     pub const fn block(name: &'static CStr, parts: &'static [ArgSpec]) -> Self {
         Self {
             choices: parts,
@@ -162,7 +162,7 @@ impl ArgSpec {
         }
     }
 
-    /// An optional choice. The alternatives themselves must not be optional.
+    /// An optional argument that is one of `choices`. Each alternative must itself be marked as required.
     pub const fn one_of(name: &'static CStr, choices: &'static [ArgSpec]) -> Self {
         Self {
             optional: true,
@@ -316,7 +316,8 @@ fn categorise(command: *mut raw::RedisModuleCommand, own: &CStr, flags: &CStr) -
         _ => None,
     });
     let implied = implied.fold(speed.to_owned(), |all, name| format!("{all} {name}"));
-    // A server without custom categories rejects the first list, so fall back to the standard ones.
+    // Try the list that includes the module's own category first. A server without custom categories rejects it, so
+    // fall back to only the standard categories.
     [format!("{implied} {}", own.to_string_lossy()), implied]
         .into_iter()
         .filter_map(|names| CString::new(names).ok())
@@ -334,7 +335,7 @@ fn key_specs(keys: KeySpec) -> Vec<raw::RedisModuleCommandKeySpec> {
         KeySpec::First(usage) => (usage, 1),
         KeySpec::Second(usage) | KeySpec::Numbered(usage) => (usage, 2),
     };
-    // SAFETY: a struct of integers, pointers and unions of such: zeroes are valid.
+    // SAFETY: the struct contains only integers, pointers and unions of them, so all zeroes is a valid value.
     let mut spec: raw::RedisModuleCommandKeySpec = unsafe { std::mem::zeroed() };
     spec.flags = usage.flags().into();
     spec.begin_search_type = raw::RedisModuleKeySpecBeginSearchType_REDISMODULE_KSPEC_BS_INDEX;

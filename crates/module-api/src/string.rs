@@ -33,7 +33,7 @@ impl<'a> Str<'a> {
         ptr::eq(self.raw, other.raw)
     }
 
-    /// Retains the string beyond `'a`.
+    /// Returns an owned reference to the string, which can outlive `'a`.
     pub(crate) fn hold(self) -> OwnedStr {
         // SAFETY: the string is valid. With a null context, the result is not freed automatically.
         OwnedStr(unsafe { api!(RedisModule_HoldString(ptr::null_mut(), self.raw)) })
@@ -108,7 +108,7 @@ pub(crate) fn constant(bytes: &'static [u8]) -> Str<'static> {
     unsafe { Str::from_raw(raw) }
 }
 
-/// Frees all constants, before the server takes the module out of memory.
+/// Frees the strings that `constant` has cached. Called before the server unloads the module.
 pub(crate) fn free_constants() {
     CONSTANTS.0.take();
 }

@@ -27,10 +27,10 @@ pub(crate) struct Timer<M> {
     armed: Option<Armed>,
     /// The last requested wake-up, kept to skip rearming when it has not changed.
     set_for: Wakeup,
-    /// Whether the last run could not finish because the server refused writes.
+    /// Whether the last call of `Module::on_timer` could not finish its work because the server refused writes.
     are_writes_refused: bool,
-    /// Created on first use, so that an idle module opens no file descriptor. Contains `None` if no precise timer is
-    /// available.
+    /// The high-resolution timer. It is created on first use, so that an idle module opens no file descriptor. Contains
+    /// `None` if the system cannot provide one.
     precise: OnceCell<Option<Precise>>,
     module: PhantomData<M>,
 }
@@ -80,12 +80,13 @@ impl Armed {
     }
 }
 
-/// A timer is this late only after a clock change or a stall. Rearming is harmless in both cases.
+/// How late a timer must be to count as overdue, in microseconds. Such a delay occurs only if the clock was changed or
+/// the server stalled, and rearming the timer is harmless in both cases.
 const OVERDUE_US: u64 = 50_000;
 
 impl<M: Module> Timer<M> {
-    /// Ensures that the timer fires by `wakeup`. An earlier timer is left running, since its callback schedules the
-    /// next one.
+    /// Ensures that the timer fires no later than `wakeup`. A timer that is due earlier is left running, since its
+    /// callback schedules the next one.
     pub(crate) fn set(&mut self, ctx: Context<'_>, wakeup: Wakeup) {
         if wakeup != self.set_for {
             self.arm(ctx, wakeup);
@@ -131,8 +132,8 @@ impl<M: Module> Timer<M> {
             armed.stop(ctx);
         }
         self.armed = Some(Armed::new::<M>(ctx, now, wait));
-        // A zero delay needs no precise timer. If it is set from the timer's own callback, it fires a millisecond
-        // later, so work that stays due cannot cause a busy loop.
+        // Set the precise timer too, unless the delay is zero. A zero-delay server timer that is created from the timer
+        // callback fires a millisecond later, so work that stays due cannot cause a busy loop.
         if wait > 0
             && let Some(precise) = self
                 .precise

@@ -1,4 +1,4 @@
-//! `END key owner [TOKEN token]`
+//! `LOCK.NODE END key owner [TOKEN token]`
 
 use super::part::Part;
 use crate::error::Error;
@@ -12,9 +12,9 @@ use quorum::node::{Holder, PartEnded};
 
 /// Releases a quorum lock on this node.
 ///
-/// The reply is the id of the attempt that acquired it, with which the coordinator can release it on other nodes. It is
-/// a string, since it may exceed a RESP integer. The reply is 0 if the lock is held, but not as this owner's quorum
-/// lock, and -1 if it is not held.
+/// On success, the reply is the id of the acquire attempt that took the lock. The coordinator can use that id to
+/// release the lock on other nodes. The id is a string, since it may exceed a RESP integer. The reply is 0 if the lock
+/// is held, but not as this owner's quorum lock, and -1 if it is not held.
 pub(crate) fn run(
     ctx: Context<'_>,
     mut args: Args<'_>,

@@ -1,4 +1,4 @@
-//! `EXTEND key owner ttl [TOKEN token]`
+//! `LOCK.NODE EXTEND key owner ttl [TOKEN token]`
 
 use super::part::Part;
 use crate::error::Error;
@@ -23,13 +23,13 @@ pub(crate) fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Resul
     run_with(ctx, args, module, |at, _, _| no_lock(at.0))
 }
 
-/// The reply `[-1, time]`.
+/// Builds the reply `[-1, time]`, which tells the coordinator that the owner's lock was missing on this node at `time`.
 pub(crate) fn no_lock(time: u64) -> Reply {
     Reply::Array(vec![reply::done(Done::NoLock), Reply::unsigned(time)])
 }
 
-/// Like [`run`], but `missing` builds the reply if the hold is gone. The last argument of `missing` says whether other
-/// readers hold the lock.
+/// Like [`run`], but calls `missing` to build the reply if this node no longer has the owner's lock. The last argument
+/// of `missing` says whether other owners hold the lock in shared mode.
 pub(crate) fn run_with(
     ctx: Context<'_>,
     mut args: Args<'_>,

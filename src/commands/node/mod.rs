@@ -29,7 +29,7 @@ pub(crate) struct Node;
 /// A message handler, which receives the arguments after the message's name.
 type Handler = fn(Context<'_>, Args<'_>, &mut Locks) -> Result<Reply, Error>;
 
-/// All messages.
+/// The subcommands of `LOCK.NODE`, and their handlers.
 const MESSAGES: [(&str, Handler); 7] = [
     ("VOTE", vote::run),
     ("SETTLE", settle::run),
@@ -41,13 +41,13 @@ const MESSAGES: [(&str, Handler); 7] = [
 ];
 
 impl Command<Locks> for Node {
-    /// No `deny-oom`, so that renewals and releases work on a full server. Messages that grant a lock check memory
-    /// themselves.
+    /// The `deny-oom` flag is omitted, so that renewals and releases work when memory is full. The subcommands that
+    /// grant a lock check memory themselves.
     const SPEC: &'static Spec = &Spec {
         name: c"LOCK.NODE",
         summary: c"Internal command that a quorum's coordinator sends to its nodes",
         complexity: c"O(1), or O(log N) for a share, N being the number of holders",
-        // `STATUS` has no key and no owner.
+        // Only the subcommand is required, because `LOCK.NODE STATUS` takes no key and no owner.
         arity: -2,
         flags: c"write fast",
         tips: None,

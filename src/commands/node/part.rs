@@ -29,7 +29,8 @@ pub(super) struct Part<'c, 'm> {
 }
 
 impl<'c, 'm> Part<'c, 'm> {
-    /// Opens the lock at `key`, after running its pending hand-overs.
+    /// Opens the lock at `key`. If it has become free, it is first offered to the clients that wait for it on this
+    /// server.
     pub(super) fn open(ctx: Context<'c>, module: &'m mut Locks, key: Arg<'c>) -> Self {
         let (mut keys, lock) = Keys::with_named(ctx, key);
         let now = clocks();
@@ -43,12 +44,13 @@ impl<'c, 'm> Part<'c, 'm> {
         }
     }
 
-    /// The request id stored with `owner`'s share.
+    /// The request id stored for `owner`, if `owner` is a holder of this shared lock.
     pub(super) fn request_of_share(&mut self, owner: Owner<'_>) -> Option<RequestIdBuf> {
         self.keys.request_of_share(self.lock, owner)
     }
 
-    /// Reads the lock's state, and calls `decide` with it. Then publishes any resulting wake-ups to coordinators.
+    /// Reads the lock's state, and calls `decide` with it. Then notifies the coordinators whose waiting requests may
+    /// now get the lock.
     pub(super) fn decide<R>(
         &mut self,
         requester: Requester<'_>,
@@ -59,7 +61,7 @@ impl<'c, 'm> Part<'c, 'm> {
         let Locks { engine, node, .. } = &mut *self.module;
         observe(&mut engine.fence, &state, now);
         if let Some(token) = state.highest_token() {
-            // After a restart, the stored lock is the only trace of the vote, so record its token again.
+            // A restart erases the in-memory record of voted tokens. Restore it from the stored lock.
             engine.fence.voted(lock, token, now.wall);
         }
         let found = Found {
@@ -83,14 +85,16 @@ impl<'c, 'm> Part<'c, 'm> {
         engine.end_hold(keys, self.lock, owner, token, remainder, self.now);
     }
 
-    /// Like `end`, but for a client's release, so the hold time is recorded. An undone vote is not timed.
+    /// Releases the lock at a client's request: records how long it was held, and then calls `end`. Undoing a vote
+    /// calls `end` directly, so that it is left out of the hold time statistics.
     pub(super) fn release(&mut self, owner: Owner<'_>, token: Token, remainder: Remainder) {
         let monitor = &mut self.module.engine.monitor;
         monitor.released(self.lock, owner, token, self.now);
         self.end(owner, Some(token), remainder);
     }
 
-    /// Sets the deadline of `owner`'s lease, or keeps it for `None`, and emits the renewal event.
+    /// Sets the deadline of `owner`'s lease, and emits the renewal event. If `deadline` is `None`, the lease is left
+    /// unchanged.
     pub(super) fn renew(&mut self, owner: Owner<'_>, token: Token, deadline: Option<Deadline>) {
         let (engine, keys) = (&mut self.module.engine, &mut self.keys);
         if let Some(deadline) = deadline {
@@ -100,7 +104,7 @@ impl<'c, 'm> Part<'c, 'm> {
         engine.lease_changed(keys, self.lock, Some(token), deadline, self.now);
     }
 
-    /// Stores the result of a vote, and builds the reply.
+    /// Applies this node's `decision` on a vote to the lock's key. The reply is the token, or nil if the node refused.
     pub(super) fn vote(&mut self, ballot: &Ballot<'_>, decision: Voted) -> Result<Reply, Error> {
         let owner = ballot.owner;
         let request = ballot.asked().request;
@@ -130,7 +134,7 @@ impl<'c, 'm> Part<'c, 'm> {
     }
 }
 
-/// Converts a `PLACE` argument into a quorum waiter.
+/// Converts a `PLACE` argument, which gives a request's position in a quorum lock's queue, into a `Waiter`.
 pub(super) fn waiter(place: arguments::Place<'_>) -> Waiter {
     let since = place.since;
     let channel = place.id.into();
@@ -142,8 +146,8 @@ pub(super) fn waiter(place: arguments::Place<'_>) -> Waiter {
 
 /// Drops the node's in-memory record of a quorum lock that `LOCK.RELEASE` or `LOCK.MRELEASE` has freed.
 ///
-/// Call it only after a successful release. Otherwise the key may be missing because the clock jumped, while the vote
-/// must still be honoured.
+/// Call it only after a successful release. A key that is merely missing may have expired early because the clock
+/// jumped, and then the node must still honour its vote for the holder.
 pub(in crate::commands) fn note_released(
     ctx: Context<'_>,
     module: &mut Locks,
@@ -162,7 +166,7 @@ pub(in crate::commands) fn note_released(
 }
 
 /// Checks that this node may vote, that `ttl` is within `lock.quorum-max-ttl`, and that the token is not implausibly
-/// far ahead.
+/// far ahead of this node's clock. Tokens are based on timestamps.
 pub(super) fn check_grant(
     module: &mut Locks,
     (token, name): (Token, &'static str),

@@ -1,4 +1,4 @@
-//! `RELOCK key owner ttl token attempt at within [SHARED]`
+//! `LOCK.NODE RELOCK key owner ttl token attempt at within [SHARED]`
 
 use super::part::{Part, check_grant};
 use crate::error::Error;
@@ -9,7 +9,7 @@ use module_api::{Args, Context, Reply};
 use quorum::attempt::Attempt;
 use quorum::node::{Ballot, Window};
 
-/// Restores a lock that this node has lost, but a majority of nodes still holds.
+/// Restores a quorum lock that is missing on this node, but is still held on a majority of nodes.
 pub(crate) fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
     run_with_window(ctx, args, module, |at, within, _| Window {
         at: MonotonicMillis(at),
@@ -17,7 +17,8 @@ pub(crate) fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Resul
     })
 }
 
-/// Like [`run`], but `window` interprets the arguments `at` and `within`.
+/// Like [`run`], but calls `window` to convert the command's `at` and `within` arguments into the period in which the
+/// lock may be restored.
 pub(crate) fn run_with_window(
     ctx: Context<'_>,
     mut args: Args<'_>,

@@ -1,4 +1,4 @@
-//! `SETTLE key owner ttl attempt from to [SHARED]`
+//! `LOCK.NODE SETTLE key owner ttl attempt from to [SHARED]`
 
 use super::part::{Part, check_grant};
 use crate::error::Error;

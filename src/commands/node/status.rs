@@ -1,4 +1,4 @@
-//! `STATUS`
+//! `LOCK.NODE STATUS`
 
 use crate::clock::wall_clock;
 use crate::error::Error;

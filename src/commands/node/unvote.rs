@@ -1,4 +1,4 @@
-//! `UNVOTE key owner attempt [PLACE place]`
+//! `LOCK.NODE UNVOTE key owner attempt [PLACE place]`
 
 use super::part::{Part, waiter};
 use crate::error::Error;
@@ -9,7 +9,8 @@ use lock::rules::{Done, Requester};
 use module_api::{Args, Context, Reply};
 use quorum::attempt::Attempt;
 
-/// Undoes this node's vote for an attempt that failed or has ended.
+/// Undoes this node's vote for an acquire attempt that failed or has ended, by releasing the lock that the vote
+/// granted.
 pub(crate) fn run(
     ctx: Context<'_>,
     mut args: Args<'_>,

@@ -1,4 +1,4 @@
-//! `VOTE key owner ttl token attempt [SHARED] [PLACE place]`
+//! `LOCK.NODE VOTE key owner ttl token attempt [SHARED] [PLACE place]`
 
 use super::part::{Part, check_grant, waiter};
 use crate::error::Error;

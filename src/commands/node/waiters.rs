@@ -6,7 +6,7 @@ use crate::locks::Locks;
 use lock::name::Lock;
 use module_api::Reply;
 
-/// The number of a lock's waiters, local and quorum combined.
+/// The number of requests that wait for a lock, either directly on this server or through a quorum coordinator.
 pub(in crate::commands) fn waiting_for(module: &Locks, lock: Lock<'_>) -> usize {
     let of_quorum = (lock.db == DB).then(|| module.node.waiting_for(lock.key));
     module.engine.waits.waiting_for(lock) + of_quorum.unwrap_or(0)

@@ -63,7 +63,7 @@ impl KeyView<'_> {
         }
     }
 
-    /// When the key expires, in unix milliseconds.
+    /// When the key expires, in Unix milliseconds. `None` if it is missing or has no TTL.
     pub fn deadline(&self) -> Option<i64> {
         if self.raw.is_null() {
             return None;

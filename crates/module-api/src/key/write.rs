@@ -99,7 +99,7 @@ impl<'c> Key<'c> {
         }
     }
 
-    /// Moves the deadline of the key, like `PEXPIREAT key deadline`.
+    /// Sets the key's expiry to the Unix time `at`, in milliseconds, like `PEXPIREAT key at`.
     pub fn expire_at(&mut self, at: i64) {
         let mut digits = itoa::Buffer::new();
         let digits = digits.format(at);
@@ -202,7 +202,8 @@ impl<'c> Key<'c> {
         self.written(EventClass::Generic, c"del");
     }
 
-    /// Queues a module-specific keyspace notification, after those of the earlier writes.
+    /// Queues a module-specific keyspace notification for this key. It is sent after the notifications of earlier
+    /// writes.
     pub fn notify(&self, event: &'static CStr) {
         self.queue_notification(EventClass::Module, event);
     }

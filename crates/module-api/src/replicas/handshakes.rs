@@ -1,13 +1,13 @@
 //! Determines which `PSYNC` and `SYNC` requests turn their connection into a replica.
 //!
 //! A command filter sees a request before it runs. `INFO commandstats` shows afterwards whether it was refused. When in
-//! doubt, a request is counted: a false positive only pauses grants, while a false negative could give a lock two
-//! holders.
+//! doubt, the sender is counted as a replica: a false positive only pauses the granting of locks, while a false
+//! negative could give a lock two holders.
 
 use std::collections::BTreeMap;
 
-/// The maximum number of snapshot-only connections to remember. A limit is needed because the filter does not see
-/// disconnects.
+/// The maximum number of entries in `snapshot_clients`, the connections that asked only for an RDB snapshot. A limit is
+/// needed because the command filter does not see disconnects.
 const MAX_SNAPSHOT_CLIENTS: usize = 1_000;
 
 /// The commands of the replication handshake.
@@ -66,7 +66,7 @@ enum Pending {
 /// Tracks replication handshakes. The methods take a `calls` function that reads a command's current statistics.
 #[derive(Debug)]
 pub(super) struct Handshakes {
-    /// The last command seen, with its statistics from before it ran.
+    /// The handshake command whose outcome is not known yet, with its `INFO commandstats` counters from before it ran.
     pending: Option<(Pending, Calls)>,
     /// Connections that sent `REPLCONF rdb-only 1`, and whether the server accepted that. Both `redis-cli --rdb` and a
     /// dual-channel full resync open such a connection.
@@ -79,7 +79,8 @@ impl Handshakes {
         snapshot_clients: BTreeMap::new(),
     };
 
-    /// Records a command that is about to run. Returns the result of [`settle`](Self::settle) for the previous one.
+    /// Records a handshake command that is about to run. First resolves the previous command with
+    /// [`settle`](Self::settle), and returns that result.
     pub(super) fn note(
         &mut self,
         command: Command,
@@ -89,7 +90,8 @@ impl Handshakes {
     ) -> Option<Request> {
         let earlier = self.settle(&calls);
         let pending = match command {
-            // Without the client's id, each backup by `redis-cli --rdb` would count as a replica.
+            // Ignore `SYNC` if the server gives no client id. It cannot be matched with an earlier `REPLCONF rdb-only`,
+            // so each backup by `redis-cli --rdb` would count as a replica.
             Command::Sync if client.is_none() => None,
             Command::Psync | Command::Sync => self.sync(command, arguments, client),
             Command::Replconf => client.and_then(|client| self.replconf(arguments, client)),
@@ -99,8 +101,8 @@ impl Handshakes {
     }
 
     fn sync(&self, command: Command, arguments: &[&[u8]], client: Option<u64>) -> Option<Pending> {
-        // A backup tool sends `SYNC` even if the ACL denied its `REPLCONF rdb-only`. No real replica sends that
-        // sequence.
+        // Ignore a connection that only wants a snapshot. That includes one that sends `SYNC` after the ACL denied its
+        // `REPLCONF rdb-only`: backup tools do so, but real replicas never do.
         let has_agreed = client.and_then(|client| self.snapshot_clients.get(&client));
         if has_agreed.is_some_and(|&has_agreed| has_agreed || command == Command::Sync) {
             return None;
@@ -119,7 +121,8 @@ impl Handshakes {
         (*value.last()? == b"1").then_some(Pending::SnapshotOnly { client })
     }
 
-    /// Resolves the pending command. Returns it if it was a sync request that is not known to have been refused.
+    /// Determines from the command statistics how the pending command ended. If it was `PSYNC` or `SYNC`, returns its
+    /// arguments, unless the statistics show that the server refused it.
     pub(super) fn settle(&mut self, calls: impl Fn(Command) -> Calls) -> Option<Request> {
         match self.pending.take()? {
             (Pending::Sync(command, request), before) => {
@@ -153,7 +156,8 @@ mod tests {
     const SECOND_CONNECTION: &str =
         "REPLCONF capa eof rdb-only 1 rdb-channel 1 main-ch-client-id 1 listening-port 6379";
 
-    /// Runs `commands`, and returns the replication ids of those counted as replicas.
+    /// Feeds `commands` to a `Handshakes`, and returns the replication id of each sync request that it attributes to a
+    /// replica.
     fn counted(commands: &[(Option<u64>, &str, Outcome)]) -> Vec<String> {
         let mut handshakes = Handshakes::NONE;
         let mut calls = [Calls::default(); 3];

@@ -41,14 +41,16 @@ impl Context<'_> {
 pub struct SyncRequests(Filter);
 
 impl SyncRequests {
-    /// Reports the last sync request, which is held back until its outcome is known. Call this before any decision that
-    /// depends on the requests.
+    /// Reports the latest `PSYNC` or `SYNC` to `module`, unless the server refused it or it was already reported. The
+    /// filter cannot report a request at once, because it sees the request before it runs. Call this before any
+    /// decision that depends on sync requests.
     pub fn flush(module: &mut impl Module) {
         let request = HANDSHAKES.0.borrow_mut().settle(calls);
         report(module, request);
     }
 
-    /// Starts or stops listening. Not to be called from [`Module::on_sync_request`].
+    /// Starts or stops watching for sync requests, according to `is_wanted`. Must not be called from
+    /// [`Module::on_sync_request`].
     pub fn listen<M: Module>(&mut self, ctx: Context<'_>, is_wanted: bool) {
         if is_wanted {
             self.0.start::<ForModule<M>>(ctx);
@@ -59,7 +61,7 @@ impl SyncRequests {
     }
 }
 
-/// What the filter has seen since it was switched on.
+/// The replication handshakes that the command filter has seen since it was registered.
 static HANDSHAKES: MainThread<RefCell<Handshakes>> = MainThread(RefCell::new(Handshakes::NONE));
 
 struct ForModule<M>(PhantomData<M>);
@@ -76,7 +78,8 @@ impl<M: Module> Listener for ForModule<M> {
             return;
         };
         let arguments: Vec<&[u8]> = (1..).map_while(|index| incoming.word(index)).collect();
-        // Redis 7.0 gives no client id, but has no dual-channel resync either.
+        // The client id is needed to recognize the second connection of a dual-channel resync. Redis 7.0 gives no id,
+        // but it has no such resync either.
         let client = incoming.client_id();
         with_state::<M, _>(|shared| {
             let earlier = (HANDSHAKES.0.borrow_mut()).note(command, &arguments, client, calls);
