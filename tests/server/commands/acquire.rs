@@ -26,7 +26,7 @@ fn outwait_a_millisecond() {
     wait_until("a lease of 1 ms to expire", || unix_millis() > begun + 1);
 }
 
-/// Names and owners that other locks have tripped over.
+/// Unusual keys and owner names, of kinds that have caused bugs in other lock libraries.
 const ODD_NAMES: [&[u8]; 16] = [
     b"a{b",
     b"a}b{",
@@ -93,7 +93,8 @@ on_every_server! {
         assert_eq!(server.call("LOCK.RELEASE k x"), 1);
     }
 
-    /// A plain acquire is `SET NX`: the holder is refused like anybody else.
+    /// A request for a held lock gets nil and changes nothing. Like `SET NX`, `LOCK.ACQUIRE` refuses even the current
+    /// holder.
     fn a_held_lock_is_refused_and_left_as_it_is(flavour) {
         let server = Server::start(flavour);
         acquire(&server, "k");
@@ -158,8 +159,8 @@ on_every_server! {
         assert_eq!(server.dbsize(), 0);
     }
 
-    /// Redisson's fenced lock counts its token up on re-entry, so that the writes of the outer
-    /// scope are rejected.
+    /// Re-entering a lock returns the same token. Redisson's fenced lock increments its token on re-entry instead,
+    /// which causes the writes of the outer scope to be rejected.
     fn a_re_entry_keeps_the_token(flavour) {
         let server = Server::start(flavour);
         let token = acquire(&server, "k");
@@ -223,14 +224,14 @@ on_every_server! {
         let renew = format!("LOCK.RENEW k o 200000 TOKEN {token}");
         let release = format!("LOCK.RELEASE k o TOKEN {token}");
         assert_eq!(server.leased("k", 200_000, || server.call(&renew)), 1);
-        // A re-entry is the same grant.
+        // A re-entry keeps the token, so the same `TOKEN` releases both holds.
         server.call("LOCK.RACQUIRE k o 1");
         for (command, answer) in [(&release, 1), (&release, 1), (&renew, -1)] {
             assert_eq!(server.call(command), answer, "{command}");
         }
     }
 
-    // redisson#7367
+    // An acquire that is resent with the same `REQID` gets the same token and adds no hold (redisson#7367).
     fn an_acquire_that_is_sent_again_counts_once(flavour) {
         let server = Server::start(flavour);
         for (command, id) in [("ACQUIRE", "r"), ("RACQUIRE", "s")] {
@@ -266,7 +267,7 @@ on_every_server! {
         }
     }
 
-    // redisson#7367
+    // A re-entry that is resent with the same `REQID` adds only one hold (redisson#7367).
     fn a_re_entry_that_is_sent_again_counts_once(flavour) {
         let server = Server::start(flavour);
         let token = acquire(&server, "k");
@@ -275,7 +276,7 @@ on_every_server! {
             ("LOCK.RACQUIRE k o 100000 REQID a", 2),
             ("LOCK.RACQUIRE k o 100000 REQID b", 3),
             ("LOCK.RACQUIRE k o 100000 REQID b", 3),
-            // A request without an id adds a hold, and the last id is still remembered.
+            // A request without `REQID` adds a hold. The server still recognises a retry of request `b` afterwards.
             ("LOCK.RACQUIRE k o 100000", 4),
             ("LOCK.RACQUIRE k o 100000 REQID b", 4),
             ("LOCK.ACQUIRE k o 100000 REQID b", 4),
@@ -299,7 +300,7 @@ on_every_server! {
         }
     }
 
-    // redis-py#629
+    // A renewal sets the lease to `ttl` from now, rather than adding `ttl` to the remaining time (redis-py#629).
     fn a_renewal_replaces_what_is_left_of_the_lease(flavour) {
         let server = Server::start(flavour);
         let token = acquire(&server, "k");
@@ -314,8 +315,8 @@ on_every_server! {
         assert_eq!(server.call("GET k"), record(token, 2, "o"));
     }
 
-    // redis-py#370, python-redis-lock#16. The lease is read off the replication stream, because
-    // the key may have expired before anybody can ask for it.
+    // A lease is not rounded to whole seconds (redis-py#370, python-redis-lock#16). The test reads the deadline from
+    // the replication stream, because the key may expire before it can be queried.
     fn a_lease_below_a_second_is_kept_to_the_millisecond(flavour) {
         let server = Server::start(flavour);
         let mut stream = server.replication_stream();
@@ -341,7 +342,8 @@ on_every_server! {
         }
     }
 
-    // node-redlock#168, node-redlock#288, redsync#72, redsync#107
+    // A renewal or release replies 1 if the caller holds the lock, 0 if another owner does, and -1 if the lock is free
+    // (node-redlock#168, node-redlock#288, redsync#72, redsync#107).
     fn mine_others_and_none_are_three_answers(flavour) {
         let server = Server::start(flavour);
         for command in ["LOCK.RENEW k o 100000", "LOCK.RELEASE k o"] {
@@ -361,7 +363,7 @@ on_every_server! {
         }
     }
 
-    // aioredlock#48
+    // A renewal does not recreate a lock whose key has been removed (aioredlock#48).
     fn a_lost_lock_is_never_taken_back(flavour) needs(cross_slot) {
         let server = Server::start(flavour);
         let mut token = 0;
@@ -392,7 +394,8 @@ on_every_server! {
         }
     }
 
-    /// Active expiry is off, so each command finds an expired key that has not been deleted yet.
+    /// Commands treat an expired lock as free. Active expiry is off, so each command finds an expired key that has not
+    /// been deleted yet.
     fn an_expired_lease_counts_as_none(flavour) {
         let server = Server::start(flavour);
         server.call("DEBUG SET-ACTIVE-EXPIRE 0");
@@ -444,7 +447,8 @@ on_every_server! {
         assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
     }
 
-    /// A stored token can lie in the future if it was forged, or written by a server whose clock is ahead.
+    /// New tokens exceed a stored token that a command has read, even if that token is a few seconds in the future.
+    /// Such a token may have been forged, or written by a server whose clock is ahead.
     fn tokens_rise_over_every_record_that_a_command_reads(flavour) {
         let server = Server::start(flavour);
         acquire(&server, "k");
@@ -463,15 +467,16 @@ on_every_server! {
             last = acquire(&server, "k");
             assert!(last > ahead, "{reader}");
         }
-        // The same holds after a restart, when the server first reads a record that it wrote itself.
+        // After a restart, reading the stored lock `k` again makes new tokens exceed its token.
         server.call("LOCK.RACQUIRE k o 100000");
         let server = server.restart();
         assert_eq!(server.call("LOCK.RACQUIRE k o 100000"), last);
         assert!(acquire(&server, "other") > last);
     }
 
-    /// Otherwise write access to one key could push the tokens of all locks far into the future. After a restart tokens
-    /// would fall back to the clock, and fenced databases would reject valid writes until it caught up.
+    /// A stored token that is a minute in the future does not raise the tokens of other locks. Otherwise write access
+    /// to one key could push the tokens of all locks far into the future. After a restart tokens would fall back to the
+    /// clock, and fenced databases would reject valid writes until it caught up.
     fn a_record_puts_the_tokens_of_others_ahead_by_seconds_at_most(flavour) {
         let server = Server::start(flavour);
         for reader in ["LOCK.INFO k", "LOCK.ACQUIRE k o 100000", "LOCK.RELEASE k o"] {
@@ -501,7 +506,7 @@ on_every_server! {
         assert_eq!(server.call("LOCK.RELEASE k x"), 1);
     }
 
-    // redisson#6510, redisson#4620
+    // No key remains in the database after its lock has been released or has expired (redisson#6510, redisson#4620).
     fn no_key_outlives_its_lock(flavour) {
         let server = Server::start(flavour);
         let mut raw = server.raw();
@@ -530,7 +535,7 @@ on_every_server! {
         wait_until("all leases to expire", || server.dbsize() == 0);
     }
 
-    // redisson#970, redisson#2896, redis-py#694
+    // Keys and owner names may contain arbitrary bytes (redisson#970, redisson#2896, redis-py#694).
     fn names_and_owners_are_of_any_bytes(flavour) {
         let server = Server::start(flavour);
         let mut resp3 = server.raw_resp3();

@@ -109,7 +109,7 @@ const KEYS: [&[u8]; 12] = [
     b"%s%n%s%n",
 ];
 
-/// Creates those of [`KEYS`] that should exist.
+/// Creates the seven keys of [`KEYS`] that hold a lock or another value. The remaining keys stay free.
 fn fill(server: &Server) {
     let owner = "owner";
     server.call(("LOCK.ACQUIRE", "held", owner, 1_000_000));
@@ -132,8 +132,8 @@ fn fill(server: &Server) {
 /// A command and its expected error.
 type Row = (Words, String);
 
-/// Runs each row, and asserts that it gets its error and has no side effects. A command whose first argument is `key`
-/// runs once for each of [`KEYS`].
+/// Runs the command of each row, and asserts that it gets the row's error and has no side effects. A command whose
+/// first argument is `key` runs once for each of [`KEYS`].
 fn play(server: &Server, rows: impl IntoIterator<Item = Row>) {
     fill(server);
     let mut witness = server.witness();
@@ -334,7 +334,8 @@ on_every_server! {
         for command in &COMMANDS {
             for option in command.options {
                 let (word, value) = option.split_once(' ').unwrap_or((option, ""));
-                // Spell the option `KEY` as `Key`, since `key` is the placeholder.
+                // Convert to lower case, but spell the option `KEY` as `Key`: `play` would treat `key` as its
+                // placeholder for a key name.
                 let to_lower = |text: &str| text.to_lowercase().replace("key", "Key");
                 let lower = to_lower(option);
                 let twice = format!("ERR option {word} is given twice");
@@ -479,7 +480,8 @@ on_every_server! {
         witness.saw_nothing("scripts of bad commands");
     }
 
-    /// Owners and keys may contain any bytes. None of these owners holds a lock.
+    /// Owners and keys with unusual bytes get ordinary replies rather than errors. None of these owners holds a lock,
+    /// so nothing changes.
     fn odd_owners_are_answered_like_any_other(flavour) {
         let server = Server::start(flavour);
         fill(&server);

@@ -30,7 +30,7 @@ fn wait_past(deadline: i64) {
     });
 }
 
-/// A number in `INFO lock`.
+/// Reads the numeric `field` from `INFO lock`.
 fn counted(server: &Server, field: &str) -> u64 {
     server.info_number("lock", field)
 }
@@ -171,7 +171,7 @@ on_every_server! {
         assert_eq!(elsewhere.call(guard("lock", token, "GET victim")), Reply::NilBulk);
     }
 
-    /// This holds even if the server has not deleted the expired key yet.
+    /// A guard with the token of an expired lease gets `NOTHELD`, even if the server has not deleted the key yet.
     fn an_expired_lease_guards_nothing(flavour) {
         let server = Server::start(flavour);
         assert_eq!(server.call("DEBUG SET-ACTIVE-EXPIRE 0"), "OK");
@@ -318,7 +318,8 @@ on_every_server! {
         assert_eq!(counted(&server, "lock_guarded"), 0);
     }
 
-    /// The server's internal name for a subcommand, such as `client|list`, is not a valid command name.
+    /// A guard rejects names such as `client|list`. The server uses this form internally for subcommands, but it is not
+    /// a valid command name.
     fn a_name_with_a_subcommand_in_it_runs_nothing(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
@@ -456,7 +457,7 @@ on_every_server! {
         witness.saw_nothing("one of the refused commands");
         assert_eq!(counted(&server, "lock_guarded") + counted(&server, "lock_stale_guards"), 0);
 
-        // The connection is as it was, and so are the server's users and settings.
+        // The refused commands changed neither the connection's state nor the server's users and settings.
         assert_eq!(client.id(), id);
         assert_eq!(client.call("GET {lock}string"), "value");
         let about = client.call(("CLIENT", "LIST", "ID", id));
@@ -466,7 +467,8 @@ on_every_server! {
         assert_eq!(client.call("ACL USERS").items().len(), 1);
         assert_eq!(client.call("CONFIG GET maxmemory").items()[1], "0");
         assert_eq!(server.info("replication")["role"], "master");
-        // They are also refused in a script, where some of them would return without blocking.
+        // A guard also refuses blocking commands inside a script, although some of them would return there without
+        // blocking.
         for command in ["BLPOP {lock}list 0", "XREAD STREAMS {lock}stream 0", "LOCK.ACQUIRE {lock}k o 100 BLOCK 0"] {
             let reply = server.call(scripted("pcall", &guard("lock", token, command)));
             assert!(reply.as_bytes().starts_with(b"ERR command '"), "{command}: {reply:?}");
@@ -474,7 +476,8 @@ on_every_server! {
         witness.saw_nothing("a refused command in a script");
     }
 
-    /// Extracting the keys of nested guards recursively could overflow the stack.
+    /// Nested guards are refused at any depth, and `COMMAND GETKEYS` reports only the outermost lock. Extracting the
+    /// keys of nested guards recursively could overflow the stack.
     fn guards_under_guards_are_refused_however_many_there_are(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
@@ -489,8 +492,8 @@ on_every_server! {
             assert_eq!(server.call(asked).to_words(), "lock", "{levels}");
         }
         witness.saw_nothing("nested guards");
-        // The server compares command names only up to a NUL if they hash to the same bucket. The hash seed differs per
-        // process, so try many names.
+        // The server mistakes a name like `LOCK.GUARD\0x` for `LOCK.GUARD` if both hash to the same bucket, because it
+        // compares names only up to a NUL. The hash seed differs per process, so try many names.
         let mut client = server.raw();
         let commands = (0..6_000).map(|number| {
             let name = format!("LOCK.GUARD\0{number}");
@@ -569,7 +572,7 @@ const QUESTIONS: [&str; 50] = [
     "LOCK.HELP",
 ];
 
-/// Commands that fail, each with its own error.
+/// Commands that fail because of their arguments or the contents of their keys.
 const MISTAKES: [&str; 22] = [
     "GET",
     "SET {lock}k",
@@ -781,7 +784,8 @@ on_every_server! {
         let mut waiter = server.raw();
         waiter.send(("LOCK.ACQUIRE", "lock", "waiter", LONG, "BLOCK", 0));
         server.wait_for_blocked(1);
-        // The guard runs in the same transaction as the `DEL`, before the module's deferred recheck.
+        // The guard runs in the same transaction as the `DEL`, so the module's timer has not yet handed the deleted
+        // lock to the waiter.
         let replies = server.raw().pipeline([
             "MULTI".to_words(),
             "DEL lock".to_words(),
@@ -819,7 +823,8 @@ on_every_server! {
         assert_eq!(client.call("EXEC").error_code(), Some("EXECABORT"));
     }
 
-    /// The server's clock may be frozen during a script, but a guard sees the script's own writes.
+    /// Guards work in scripts and functions. The server's clock may be frozen during a script, but a guard still
+    /// notices when the script itself has ended the lock.
     fn scripts_and_functions_run_guarded_commands(flavour) {
         let server = Server::start(flavour);
         fill(&server);
@@ -878,7 +883,8 @@ on_every_server! {
         let set = vec![b"SET".to_vec(), tagged(&long), b"v".to_vec()];
         assert_eq!(server.call(guard("lock", token, set)), "OK");
         assert_eq!(server.call(("GET", tagged(&long))), "v");
-        // `COMMAND INFO` splits names at `|`, so looking this key up as a subcommand would stall the server.
+        // The guard must not look this key up as if it were a subcommand: `COMMAND INFO` splits names at each `|`,
+        // which would stall the server.
         let bars = tagged(&vec![b'|'; 2_000_000]);
         let set = vec![b"SET".to_vec(), bars.clone(), b"v".to_vec()];
         assert_eq!(server.call(guard("lock", token, set)), "OK");
@@ -1093,7 +1099,7 @@ on_every_server! {
             .config("cluster-enabled", "yes")
             .config("cluster-require-full-coverage", "no")
             .start();
-        // All slots but that of `away`.
+        // Assign all slots to this node, except the slot of the key `away`.
         let away = server.call("CLUSTER KEYSLOT away").as_int();
         let slots = format!("CLUSTER ADDSLOTSRANGE 0 {} {} 16383", away - 1, away + 1);
         assert_eq!(server.call(slots), "OK");
@@ -1105,7 +1111,8 @@ on_every_server! {
         assert_eq!(server.call(guard("{a}lock", token, "MSET {a}k v {a}l v")), "OK");
         assert_eq!(server.call(guard("{a}lock", token, "PUBLISH c m")), 0);
         let stored = server.snapshot();
-        // The guard checks only the first key of `LOCK.MRELEASE`, which checks the others itself.
+        // The guard checks the slot of only the first key of `LOCK.MRELEASE`. That command checks the slots of its
+        // other keys itself.
         let several = guard("{a}lock", token, "LOCK.MRELEASE 2 {a}k {b}k o");
         assert_eq!(server.call(several).error_code(), Some("CROSSSLOT"));
         for command in ["LOCK.RELEASE {b}k o", "SET {b}k v", "MSET {a}k w {b}k v", "DEL {b}k", "SET away v", "GET {b}k"] {
@@ -1178,7 +1185,8 @@ fn effects(commands: &[Words]) -> Vec<String> {
 }
 
 on_every_server! {
-    /// Covers replication, the append-only file and keyspace notifications.
+    /// A guarded command causes the same replication, append-only file entries and keyspace notifications as the
+    /// unguarded command.
     fn effects_are_those_of_the_command_itself(flavour) {
         let server = Server::build(flavour).aof().start();
         let token = take(&server, "lock");
@@ -1224,7 +1232,8 @@ on_every_server! {
         assert_eq!(server.kill().start().snapshot(), stored);
     }
 
-    /// The guard's cleanup and the guarded command are replicated in one transaction.
+    /// If a guard removes an expired share from the lock, that removal and the guarded command are replicated in one
+    /// transaction.
     fn a_guard_that_ends_an_expired_share_is_one_step_with_its_command(flavour) {
         let server = Server::start(flavour);
         let token = share(&server, "lock", "b", LONG);
@@ -1317,7 +1326,8 @@ on_every_server! {
         let told = tracker.read();
         assert_eq!(told.items()[0], "invalidate");
         assert_eq!(told.items()[1].to_words(), "{lock}k");
-        // Older servers do not track what a module reads.
+        // Before 7.2, client-side caching does not track keys that are read through a module, so no invalidation
+        // follows there.
         assert_eq!(tracker.call(guard("lock", token, "GET {lock}k")), "y");
         if flavour.at_least_7_2() {
             server.call("SET {lock}k z");
@@ -1412,7 +1422,8 @@ on_every_server! {
         assert_eq!(target.call(guard("lock", token, "SET {lock}k v")), "OK");
     }
 
-    /// A guard depends only on the key's value, however it was written.
+    /// A token stays valid after `RESTORE`, `COPY` or `RENAME` of the lock, because a guard depends only on the key's
+    /// value.
     fn a_lock_that_is_copied_or_restored_keeps_its_token(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
@@ -1430,8 +1441,9 @@ on_every_server! {
         assert_eq!(server.call(guard("lock", token, "SET {lock}k v")), "OK");
     }
 
-    /// Valkey drops the error replies of some commands that a module calls while it is subscribed to keyspace events,
-    /// as this module is while a lock has waiters. A missing reply would shift all later replies by one.
+    /// A guarded command that fails gets exactly one error reply, even while a lock has waiters. The module subscribes
+    /// to keyspace events during that time, which makes Valkey drop the error replies of some commands that the module
+    /// calls. A missing reply would shift all later replies by one.
     fn a_guarded_command_that_fails_while_somebody_waits_is_answered(flavour) {
         let server = Server::start(flavour);
         let mut client = server.raw();
@@ -1452,7 +1464,7 @@ on_every_server! {
                 other => panic!("{command}: {other:?}"),
             }
             assert_eq!(client.read(), "next", "{command}");
-            // The dropped reply must not leak to the next client that blocks.
+            // An error reply that Valkey dropped must not be delivered to the next client that blocks.
             other.send("LOCK.ACQUIRE contended q 1000 BLOCK 1");
             other.send("ECHO next");
             assert!(other.read().is_nil(), "{command}");
@@ -1478,7 +1490,7 @@ on_every_server! {
             client.send(guard("lock", token, "LRANGE {lock}list 0 -1"));
             client.close();
         }
-        // A reply that exceeds the client's output buffer limit.
+        // A guarded reply that exceeds the output buffer limit closes that connection, and later guards still work.
         let limit = ("CONFIG", "SET", "client-output-buffer-limit", "normal 100000 0 0");
         assert_eq!(server.call(limit), "OK");
         let mut client = server.raw();

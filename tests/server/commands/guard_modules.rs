@@ -1,4 +1,4 @@
-//! Guarded commands of other modules, which may block whatever their flags say.
+//! `LOCK.GUARD` with commands of other modules. Such a command may block even if it lacks the `blocking` flag.
 
 use testkit::guarding::{guard, is_denied, login, scripted};
 use testkit::{Flavour, Server, ToWords, on_every_server, on_servers, wait_until};
@@ -41,7 +41,8 @@ on_every_server! {
         let guarded = guard("lock", token, "WORK.BLUNT {lock}n");
         let mut client = server.raw();
         assert_eq!(client.call(&guarded).error_code(), Some("ERR"));
-        // Valkey 8.1 drops its own error, also without a guard.
+        // Valkey 8.1 loses its "Blocking module command" error, with or without a guard, so the guard can only report a
+        // failure of unknown cause.
         let cause = if flavour.is("valkey-8.1") { "does not say why" } else { "Blocking module command" };
         assert!(client.call(scripted("pcall", &guarded)).as_text().contains(cause));
         settle(&server);
@@ -51,7 +52,7 @@ on_every_server! {
 
     fn a_command_of_another_module_keeps_its_reply_its_limits_and_the_rights_of_its_user(flavour) {
         let (server, token) = with_worker(flavour);
-        // Lua would round this number.
+        // Lua would round a number this large, so an exact reply shows that it did not pass through Lua.
         server.call(("SET", "{lock}n", i64::MAX - 1));
         let guarded = guard("lock", token, "WORK.PLAIN {lock}n");
         let mut without_scripts = login(&server, "some", "~* +lock.guard +work.plain");
@@ -123,7 +124,8 @@ on_every_server! {
         server.load_relay();
         let guarded = guard("lock", take(&server), "RELAY MODULE UNLOAD lock");
         let mut client = server.raw();
-        // Retry, since the server gives its own error while a module timer is pending.
+        // Retry until the module itself refuses the unload. While a module timer is pending, the server refuses first,
+        // with a different error.
         wait_until("the module to refuse", || client.call(&guarded).as_text().contains("not possible"));
         assert_eq!(client.call("MULTI"), "OK");
         client.call(&guarded);

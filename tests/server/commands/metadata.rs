@@ -31,7 +31,7 @@ fn is_allowed(client: &mut Raw, command: &[String]) -> bool {
     client.call(command).error_code() != Some("NOPERM")
 }
 
-/// A connection of a new user with these permissions.
+/// Creates a user that has only the ACL `rules`, and returns a connection authenticated as that user.
 fn user(server: &Server, rules: &str) -> Raw {
     let rules = format!("ACL SETUSER worker reset on nopass -@all {rules}");
     assert_eq!(server.call(rules), "OK");
@@ -40,7 +40,7 @@ fn user(server: &Server, rules: &str) -> Raw {
     client
 }
 
-/// `redis-cli` at a terminal.
+/// An interactive `redis-cli` process in a pseudo-terminal.
 struct Cli {
     process: Child,
     keyboard: ChildStdin,
@@ -93,7 +93,7 @@ impl Cli {
         self.shown.clear();
     }
 
-    /// Presses keys.
+    /// Types `keys` into the terminal.
     fn press(&mut self, keys: &str) {
         self.keyboard.write_all(keys.as_bytes()).unwrap();
         self.keyboard.flush().unwrap();
@@ -145,7 +145,8 @@ on_every_server! {
         }
     }
 
-    // python-redis-lock#59, node-redlock#64. Proxies and cluster clients find keys with `COMMAND GETKEYS`.
+    // `COMMAND GETKEYS` reports the key of each command that has one. Proxies and cluster clients rely on it for
+    // routing (python-redis-lock#59, node-redlock#64).
     fn the_key_of_every_command_is_found(flavour) {
         let server = Server::start(flavour);
         for command in COMMANDS {
@@ -169,8 +170,8 @@ on_every_server! {
         }
     }
 
-    // python-redis-lock#59, node-redlock#64. This node has no slots, so it refuses exactly the commands that declare a
-    // key.
+    // A cluster node without slots refuses exactly those commands that declare a key (python-redis-lock#59,
+    // node-redlock#64).
     fn a_node_of_a_cluster_serves_no_key_of_a_slot_that_it_has_not(flavour) {
         let server = Server::build(flavour).config("cluster-enabled", "yes").start();
         for command in COMMANDS {
@@ -210,8 +211,8 @@ on_every_server! {
         assert_eq!(server.dbsize(), 0, "the last of them release what the first acquired");
     }
 
-    /// Read access allows inspecting locks. Write-only access allows no lock command, because every reply reveals
-    /// something about the key's value.
+    /// Read access to a key allows inspecting its lock. Write-only access allows no lock command on the key, because
+    /// every reply reveals something about the key's value.
     fn a_key_that_may_only_be_read_may_be_looked_at(flavour) {
         let server = Server::start(flavour);
         for (rules, may_use) in [
@@ -241,7 +242,7 @@ on_every_server! {
     fn redis_cli_shows_the_arguments(flavour) needs(plaintext) {
         let server = Server::start(flavour);
         let mut cli = Cli::start(&server);
-        // Hints are grey.
+        // `redis-cli` prints the hint after the typed text, using the ANSI escape code for grey.
         let hinted = |typed: &str, hint: &str| format!("> {typed}\x1b[0;90;49m{hint}\x1b[0m");
         for command in COMMANDS.iter().filter(|command| !command.syntax.is_empty()) {
             for name in [command.name.to_owned(), command.name.to_lowercase()] {

@@ -7,7 +7,7 @@ use std::time::Instant;
 use testkit::waiting::{assert_held, assert_nobody_waits, waiter};
 use testkit::{Raw, Reply, Server, ToWords, Words, on_every_server, wait_until};
 
-/// The ttl of most leases here, in milliseconds. It expires in no test.
+/// The ttl of most leases in this file, in milliseconds. It is longer than any test runs.
 const LONG: i64 = 600_000;
 
 /// Takes locks, which must be free, and returns the token.
@@ -15,7 +15,7 @@ fn take(server: &Server, keys: &str, owner: &str) -> i64 {
     server.call(acquire(keys, owner)).as_int()
 }
 
-/// The command that takes locks for an owner.
+/// Builds the `LOCK.MACQUIRE` command for the space-separated `keys`.
 fn acquire(keys: &str, owner: &str) -> String {
     let numkeys = keys.split(' ').count();
     format!("LOCK.MACQUIRE {numkeys} {keys} {owner} {LONG}")
@@ -129,7 +129,8 @@ fn ask(server: &Server, client: &mut Raw, key: &str, owner: &str, request: &str)
 }
 
 on_every_server! {
-    /// Each release rechecks the multi-key waiter. If every recheck read all its locks, this would take minutes.
+    /// Releasing thousands of locks stays fast while a multi-key request waits for all of them. Each release checks
+    /// whether that request can be granted. If every check read all its locks, the test would take minutes.
     fn locks_are_given_up_one_by_one_before_one_who_waits_for_thousands(flavour) {
         const LOCKS: usize = 5_000;
         let server = Server::start(flavour);
@@ -500,7 +501,7 @@ on_every_server! {
 
     fn names_of_locks_are_of_any_bytes(flavour) {
         let server = Server::start(flavour);
-        // The empty name is in slot 0, and so is this tag.
+        // The empty key hashes to cluster slot 0, and so does the hash tag `{06S}`.
         let request = ("LOCK.MACQUIRE", 4, "", b"\0\xff{06S}", "a b{06S}", b"2\r\n{06S}", "o", 600_000);
         assert!(server.call(request).as_int() > 0);
         assert_eq!(server.dbsize(), 4);
@@ -682,7 +683,8 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// Each thread lists the locks in a different order, which could deadlock if they were taken one by one.
+    /// Concurrent multi-key requests do not deadlock. Each thread lists the locks in a different order, which could
+    /// deadlock if they were taken one by one.
     fn opposite_orders_are_no_deadlock(flavour) {
         const ROUNDS: i64 = 60;
         const ORDERS: [&str; 6] = ["x {x}y", "{x}y x", "x {x}y {x}z", "{x}z {x}y x", "{x}z x", "{x}y"];
@@ -817,7 +819,8 @@ on_every_server! {
             let mut copies = [waiter(&server, request), waiter(&server, request)];
             let mut again = waiter(&server, "LOCK.RACQUIRE x m 600000 BLOCK 0");
             if is_killed {
-                // The killed client's grant is undone, but the re-entries granted with it remain.
+                // Kill the multi-key waiter before it gets its reply. Its holds are undone, but the holds of the same
+                // owner's `LOCK.RACQUIRE` requests remain.
                 let kill = format!("CLIENT KILL ID {}", first_client(&server, "x"));
                 transaction(&server, &["LOCK.RELEASE x a", &kill]);
                 first.wait_until_closed();
@@ -877,7 +880,8 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// The hand-over finds that the waiter's other key has the wrong type. The release still succeeds.
+    /// A release succeeds even if the next waiter is a multi-key request whose other key now has the wrong type. That
+    /// waiter gets `WRONGTYPE`.
     fn a_release_is_carried_out_when_another_lock_turns_out_to_be_none(flavour) {
         let server = Server::start(flavour);
         for (is_followed, command) in [(true, "RELEASE x"), (false, "RELEASE x"), (true, "MRELEASE 1 x")] {
@@ -900,7 +904,8 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// Native commands such as `SET` ignore the queue, so they can take a free lock that has waiters.
+    /// A multi-key waiter also waits for a key that was free when it queued, but has been written since. Native
+    /// commands such as `SET` ignore the queue, so they can take a free lock that has waiters.
     fn what_others_write_meanwhile_is_waited_for_too(flavour) {
         let server = Server::start(flavour);
         for (write, end) in [
@@ -1119,7 +1124,7 @@ on_every_server! {
         take(&server, "x", "a");
         let waiting = [wait_for_all(&server, "x y", "m"), wait_for_all(&server, "y z", "n")];
         let keys = server.snapshot();
-        // Nothing listens on this port.
+        // Demote the server to a replica. Nothing listens on port 1, so no sync replaces the keys.
         assert_eq!(server.call("REPLICAOF 127.0.0.1 1"), "OK");
         for mut client in waiting {
             assert_eq!(client.read().error_code(), Some("UNBLOCKED"));
@@ -1160,7 +1165,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// ACLs apply to every key, including the last.
+    /// Multi-key commands declare all their keys to the server, so ACL key patterns apply to each of them.
     fn all_keys_are_declared_to_the_server(flavour) {
         let server = Server::start(flavour);
         for (command, numkeys) in [

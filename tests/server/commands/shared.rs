@@ -159,7 +159,8 @@ on_every_server! {
         assert!(share(&server, "a") > token, "it may have a share again");
     }
 
-    /// An owner that waited for a lock that it already holds would wait for itself.
+    /// A holder that asks to wait for its own lock, and cannot re-enter it, gets `DEADLOCK` at once because it would
+    /// wait for itself.
     fn who_holds_and_asks_to_wait_is_told_of_the_deadlock_at_once(flavour) {
         let server = Server::start(flavour);
         let mut client = server.raw();
@@ -187,7 +188,8 @@ on_every_server! {
         assert_eq!(server.info_number("lock", "lock_waiters"), 0);
     }
 
-    /// redisson#2144: the lease of all readers ends with that of the one that came last.
+    /// A share with a short lease does not shorten the leases of other shares. In redisson#2144, the leases of all
+    /// readers ended with that of the latest reader.
     fn a_short_lease_shortens_no_other(flavour) {
         let server = Server::start(flavour);
         let a = server.leased("k", 100_000, || share(&server, "a"));
@@ -204,7 +206,7 @@ on_every_server! {
         assert_eq!(server.deadline("k"), deadline);
         assert_eq!(server.call(("LOCK.RELEASE", "k", "a", "TOKEN", a)), 1);
 
-        // The same holds if the short lease is taken first.
+        // The long share also survives if the short share is acquired first.
         let commands = ["LOCK.ACQUIRE k b 1 SHARED", "LOCK.ACQUIRE k a 100000 SHARED"];
         server.leased("k", 100_000, || last_of(&mut client, &commands));
         outwait(1);
@@ -212,7 +214,8 @@ on_every_server! {
         assert_eq!(holders(&server, "k"), [b"a"]);
     }
 
-    /// redisson#2045, redisson#2444: an expired permit was not freed, or freed other permits with it.
+    /// An expired permit makes room for exactly one new holder. In redisson#2045 and redisson#2444, an expired permit
+    /// was not freed, or freed other permits with it.
     fn a_permit_that_expired_frees_its_place_and_no_other(flavour) {
         let server = Server::start(flavour);
         let mut client = server.raw();
@@ -320,7 +323,8 @@ on_every_server! {
         assert_eq!(server.dbsize(), 0);
     }
 
-    /// Deadlines are capped at [`LATEST`], which a score represents exactly and no clock will reach.
+    /// The deadline of a share is capped at [`LATEST`]. A sorted-set score represents that value exactly, and no clock
+    /// will reach it.
     fn the_longest_lease_ends_where_scores_end(flavour) {
         let server = Server::start(flavour);
         for mode in ["SHARED", "LIMIT 2"] {
@@ -395,7 +399,8 @@ on_every_server! {
         rises(share(&server, "b"), "released");
         server.call("DEL k");
         rises(share(&server, "a"), "deleted");
-        // New tokens exceed the highest token in the set, whichever owner has it.
+        // Give `a` a token a few seconds in the future (tokens are stored as negative scores). After a restart, the
+        // next share must get a higher one.
         let ahead = unix_micros() + 9_000_000;
         server.call(("ZADD", "k", -ahead, "t:a"));
         let server = server.restart();
@@ -617,8 +622,8 @@ on_every_server! {
         assert_eq!(server.info_number("lock", "lock_watchdogs"), 0);
     }
 
-    /// Whatever is written into the set, holders keep their shares, the server does not crash, and the lock still
-    /// expires.
+    /// After invalid members or scores are added to a shared lock's sorted set, holders keep their shares, the server
+    /// does not crash, and the lock still expires.
     fn a_set_that_was_tampered_with_harms_nobody(flavour) {
         let server = Server::start(flavour);
         let (soon, late) = (unix_millis() + 50_000, unix_millis() + 5_000_000);
@@ -670,7 +675,7 @@ on_every_server! {
         }
     }
 
-    /// A share's auxiliary members, such as its token, may have been removed from the set.
+    /// A share still counts as held after its token member (`t:<owner>`) has been removed from the sorted set.
     fn a_share_without_its_token_is_still_a_share(flavour) {
         let server = Server::start(flavour);
         let request = "LOCK.ACQUIRE k a 100000 SHARED REQID r";
@@ -687,7 +692,8 @@ on_every_server! {
         assert_eq!(server.call("LOCK.RELEASE k a"), 1);
         assert_eq!(holders(&server, "k"), [b"b"]);
         assert!(server.call(request).as_int() > token);
-        // Removing the owner's member ends the share, even if its other members remain.
+        // Removing the member `o:a`, which stores the deadline, ends the share of `a` even though its other members
+        // remain.
         assert_eq!(server.call("ZREM k o:a"), 1);
         assert_eq!(holders(&server, "k"), [b"b"]);
         assert_eq!(server.call("LOCK.RELEASE k a"), 0);
@@ -702,8 +708,8 @@ on_every_server! {
         assert_eq!(server.call("TYPE k"), "string");
     }
 
-    /// In a forged set, many owners can have the same token. Scanning all of them for each removal would take quadratic
-    /// time.
+    /// Expired shares that all have the same token, as in a forged sorted set, are cleaned up in few requests. Scanning
+    /// all of them for each removal would take quadratic time.
     fn shares_under_one_token_are_taken_out_in_one_go(flavour) {
         const OWNERS: i32 = 1_000;
         let server = Server::start(flavour);
@@ -865,7 +871,8 @@ on_every_server! {
         assert_eq!(server.dbsize(), 0);
     }
 
-    /// A scan of all holders would take a hundred times as long.
+    /// Acquiring, renewing and releasing a permit takes about as long with 10,000 holders as with 100. A scan of all
+    /// holders would take a hundred times as long.
     fn a_permit_takes_about_as_long_beside_many_as_beside_few(flavour) {
         const FEW: i32 = 100;
         const MANY: i32 = 10_000;

@@ -35,7 +35,8 @@ fn releases() -> Vec<PathBuf> {
     releases
 }
 
-/// A server with the module of 0.1.0, and an append-only file so that it can vote at once.
+/// Configures a server with the module of 0.1.0. It has an append-only file, so that it can vote as a quorum node right
+/// after it starts.
 fn first_release(flavour: Flavour) -> ServerBuilder {
     let module = format!("\"{}\"", first_release_path());
     Server::build(flavour)

@@ -7,7 +7,7 @@ use testkit::{Quorum, Reply, Server, module_path, on_every_server, wait_until};
 
 use super::releases;
 
-/// The value of a name in a list of names and values.
+/// Looks up `name` in a reply that is a flat array of alternating names and values.
 fn find<'r>(list: &'r Reply, name: &str) -> Option<&'r Reply> {
     let pair = list.items().chunks(2).find(|pair| pair[0] == name)?;
     Some(&pair[1])
@@ -22,7 +22,7 @@ fn has_option(docs: &Reply, option: &str) -> bool {
             .any(|argument| has_option(argument, option))
 }
 
-/// The command that a `call` line stands for.
+/// Translates the description in a `call` line of `surface.txt` into the command to send.
 fn command_of(call: &str) -> String {
     let keys: Vec<String> = (0..1_000).map(|number| format!("{{k}}{number}")).collect();
     match call {
@@ -36,7 +36,7 @@ fn command_of(call: &str) -> String {
     }
 }
 
-/// Whether the server offers what a line of `surface.txt` names.
+/// Whether the server still supports the command, option, setting, field or call on this `line` of `surface.txt`.
 fn offers(server: &Server, line: &str) -> bool {
     let docs = |command| {
         server
@@ -71,7 +71,8 @@ fn offers(server: &Server, line: &str) -> bool {
 on_every_server! {
     fn every_name_of_every_release_is_there(flavour) {
         for release in releases() {
-            // Without load arguments: the calls have to work with the defaults.
+            // Load the module without arguments, because the calls in `surface.txt` must work with the default
+            // settings.
             let module = format!("\"{}\"", module_path().display());
             let server = Server::build(flavour).coordinator_only().config("loadmodule", &module).start();
             let surface = fs::read_to_string(release.join("surface.txt")).unwrap();

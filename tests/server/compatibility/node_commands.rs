@@ -5,7 +5,7 @@ use testkit::{Quorum, Reply, Server, on_every_server, unix_millis};
 
 use super::{OLD_ACL, first_release};
 
-/// Checks each kind of reply of the six commands.
+/// Sends the six node commands of 0.1.0 to `node`, and checks each kind of reply.
 fn check_replies(node: &Server) {
     for (key, option, attempt) in [("exclusive", "", 10), ("shared", "SHARED", 20)] {
         let send = |command: &str, rest: &str| node.call(format!("LOCK.{command} {key} {rest}"));
@@ -99,7 +99,8 @@ on_every_server! {
         assert_eq!(quorum[2].call("DEL k"), 1);
         assert!(quorum[0].call("LOCK.QRENEW k a 100000").as_int() > 0);
         wait_held(&quorum, "a", first);
-        // The owner `PLACE` must not be mistaken for the option, which the aliases lack.
+        // The commands of 0.1.0 have no `PLACE` option, so the coordinator omits it. It must not mistake an owner named
+        // `PLACE` for that option.
         let mut waiter = quorum[0].raw();
         waiter.send("LOCK.QACQUIRE k PLACE 100000 BLOCK 0");
         wait_asking(&quorum[0], 1);

@@ -1,4 +1,5 @@
-//! `lock.quorum-*`: the settings that the coordinator had as a part of the lock module.
+//! The `lock.quorum-*` settings still work as aliases of `quorum.*`. They date from when the coordinator was part of
+//! the lock module.
 
 use std::fs;
 
@@ -6,7 +7,7 @@ use testkit::quorum_locking::{ask, held, take};
 use testkit::waiters::unload_module;
 use testkit::{Quorum, Server, coordinator_path, on_every_server, wait_until};
 
-/// Each setting without its prefix, its default, and another value.
+/// For each setting: its name without the prefix, its default value, and a valid non-default value.
 const SETTINGS: [(&str, &str, &str); 10] = [
     ("node-timeout", "100", "101"),
     ("retry-delay", "50", "51"),
@@ -38,7 +39,7 @@ fn set(server: &Server, prefix: &str, name: &str, value: &str) {
     );
 }
 
-/// The `loadmodule` line that `LOCK.DOCTOR` asks for.
+/// The `loadmodule` line that `LOCK.DOCTOR` advises adding to the configuration file, if any.
 fn advised_line(server: &Server) -> Option<String> {
     server
         .call("LOCK.DOCTOR")
@@ -51,7 +52,8 @@ fn advised_line(server: &Server) -> Option<String> {
 }
 
 on_every_server! {
-    /// `CONFIG REWRITE` writes the modules in any order.
+    /// The old `lock.quorum-*` settings configure the coordinator regardless of which module loads first.
+    /// `CONFIG REWRITE` can write the `loadmodule` lines in either order.
     fn an_old_file_configures_the_coordinator_whichever_module_is_first(flavour) needs(plaintext) {
         let coordinator = format!("\"{}\"", coordinator_path().display());
         let coordinator_first = Server::build(flavour).without_coordinator().config("loadmodule", &coordinator);
@@ -118,7 +120,8 @@ on_every_server! {
         unload_module(&server, "quorum");
     }
 
-    /// With `CONFIG` disabled, as on hardened servers.
+    /// If a server has `lock.quorum-*` settings but no coordinator module, the log and `LOCK.DOCTOR` give a
+    /// `loadmodule` line that fixes it. The test disables `CONFIG`, as hardened servers do.
     fn an_old_coordinator_works_with_the_line_that_log_and_doctor_name(flavour) needs(plaintext) {
         let quorum = Quorum::start(flavour, 1);
         assert_eq!(quorum[0].call("ACL SETUSER coordinator on >secret ~* +@all"), "OK");

@@ -41,7 +41,8 @@ on_every_server! {
         assert_line("This server grants no locks now: it is a replica");
     }
 
-    /// A coordinator probes a node with invalid requests, and recognises it by these errors.
+    /// A node's errors for these invalid requests keep their wording. Coordinators send such requests as probes, and
+    /// match the error text.
     fn a_node_rejects_probes_with_known_errors(flavour) {
         let server = Server::start(flavour);
         assert_says(&server.call("LOCK.QEXTEND k a 0"), "ERR", "ERR ttl ");
@@ -54,7 +55,8 @@ on_every_server! {
         assert_says(&server.call("LOCK.ACQUIRE k a 1000"), "WRONGTYPE", "wrong kind of value");
     }
 
-    /// These errors come from the server, not from the module.
+    /// Checks the wording of the errors for a missing module and for reaching `maxclients`. Both come from the server
+    /// itself.
     fn a_missing_module_and_a_full_server_say_so(flavour) needs(plaintext, own_config) {
         let server = Server::build(flavour).without_follower().without_module().start();
         let mut only = server.raw();

@@ -11,7 +11,8 @@ const OVER: Timer = Timer {
     unread: 0,
 };
 
-/// Lets a lease expire while somebody waits for it.
+/// Lets a lease expire while a client waits for the lock, and asserts that the waiter is not granted before the
+/// deadline.
 fn expire(server: &Server) {
     let mut client = server.raw();
     // Pipeline both requests, so that the second finds the lock held even on a slow machine.

@@ -7,15 +7,16 @@ use testkit::{Raw, Reply, Server, Words, on_every_server, unix_millis, wait_unti
 /// pause of up to two thirds.
 const TTL: i64 = 1_000;
 
-/// Allowed difference in milliseconds between the wall clock of leases and the monotonic clock of watches.
+/// The tolerated difference, in milliseconds, between the wall clock (used for leases) and the monotonic clock (used by
+/// the watchdog).
 const CLOCKS_APART: i64 = 50;
 
-/// How many watches there are.
+/// The number of active `WATCHDOG` registrations (watches), from `INFO lock`.
 fn watchdogs(server: &Server) -> u64 {
     server.info_number("lock", "lock_watchdogs")
 }
 
-/// How many watched holds were found to be lost.
+/// The number of holds that the watchdog could not keep renewing, from `lock_lost` in `INFO lock`.
 fn lost(server: &Server) -> u64 {
     server.info_number("lock", "lock_lost")
 }
@@ -51,7 +52,7 @@ fn is_after(token: i64, deadline: i64) -> bool {
     token / 1_000 >= deadline
 }
 
-/// The deadlines that `commands` give `key`, in order.
+/// The deadlines that the `PEXPIREAT` entries among `commands` set for `key`, in order.
 fn deadlines(commands: &[Words], key: &str) -> Vec<i64> {
     let pattern = format!("PEXPIREAT {key} *");
     let renewals = commands.iter().filter(|command| command.matches(&pattern));
@@ -105,8 +106,8 @@ const GOODBYES: [(&str, Goodbye); 6] = [
     }),
 ];
 
-/// The ways in which `o` can lose a watched hold, as a key and commands on it. No remaining key expires during the
-/// test.
+/// The ways in which the owner `o` can lose a lock that the watchdog renews. Each entry has the lock's key and the
+/// commands that cause the loss. Any key that they leave behind outlives the test.
 const LOSSES: [(&str, &[&str]); 12] = [
     ("deleted", &["DEL deleted"]),
     ("unlinked", &["GETDEL unlinked"]),
@@ -194,7 +195,8 @@ on_every_server! {
         assert_eq!(shown("LOCK.WATCHED COUNT 99").len(), 12);
     }
 
-    /// After each third of the ttl, the watchdog resets the lease to the full ttl and changes nothing else.
+    /// Each command in [`WAYS`] starts the watchdog. After each third of the ttl, the watchdog resets the lease to the
+    /// full ttl and changes nothing else.
     fn every_command_that_grants_or_renews_can_have_the_hold_watched(flavour) needs(databases) {
         let server = Server::start(flavour);
         let mut clients = Vec::new();
@@ -239,7 +241,8 @@ on_every_server! {
         assert!(server.info_number("lock", "lock_watchdog_renewals") >= 3 * WAYS.len() as u64);
     }
 
-    /// redisson#5697: renewal sometimes stopped while a busy client sent no commands.
+    /// The watchdog keeps renewing for a client that sends nothing. In redisson#5697, renewal sometimes stopped while a
+    /// busy client sent no commands.
     ///
     /// If the machine pauses for two thirds of the ttl, the lease rightly expires. The test then retries with a longer
     /// ttl.
@@ -268,7 +271,8 @@ on_every_server! {
         assert!(held);
     }
 
-    /// redisson#7272: a renewal that is scheduled while the lock is released goes on for ever.
+    /// The watchdog stops when the last hold is released. In redisson#7272, a renewal that was scheduled during the
+    /// release went on for ever.
     fn the_last_release_ends_the_watch(flavour) {
         let server = Server::start(flavour);
         let mut client = server.raw();
@@ -298,8 +302,8 @@ on_every_server! {
         unload(&server);
     }
 
-    /// redisson#1626, redisson#1966: a lock whose holder is gone, or never heard that it has it, is
-    /// renewed for ever.
+    /// The watchdog stops when the holder's connection closes, so the lease expires. In redisson#1626 and
+    /// redisson#1966, a lock was renewed for ever although its holder was gone or had never received the grant.
     fn a_lease_runs_out_when_its_connection_is_gone(flavour) {
         let server = Server::start(flavour);
         let mut stream = server.replication_stream();
@@ -331,7 +335,8 @@ on_every_server! {
         assert_eq!((watchdogs(&server), lost(&server)), (0, 0));
     }
 
-    /// RedLock.net#68: a client that hangs extends its lock without end.
+    /// The watchdog stops renewing after `lock.watchdog-max-hold`. In RedLock.net#68, a hung client extended its lock
+    /// for ever.
     fn a_hold_is_renewed_for_as_long_as_the_server_allows_at_most(flavour) {
         let server = Server::start(flavour);
         let mut events = server.events();
@@ -355,7 +360,8 @@ on_every_server! {
         assert!(!events.so_far().iter().any(|event| event.matches("0 lock.lost k")));
     }
 
-    /// The new primary may let the lease expire and grant the lock again, so a replica must not renew it.
+    /// A server that is demoted to a replica stops its watchdog and disconnects the holder. The new primary may let the
+    /// lease expire and grant the lock again, so a replica must not renew it.
     fn a_server_that_becomes_a_replica_watches_nothing(flavour) needs(replicaof) {
         let server = Server::start(flavour);
         let mut events = server.events();
@@ -377,7 +383,8 @@ on_every_server! {
         assert!(!events.so_far().iter().any(|event| event.matches("0 lock.lost k")));
     }
 
-    /// aioredlock#48: a lock that was lost is taken back from whoever has it now.
+    /// The watchdog does not restore a lock that was removed or overwritten. In aioredlock#48, renewal took a lost lock
+    /// back from its new holder.
     fn a_watched_hold_that_is_gone_is_not_taken_back(flavour) needs(cross_slot) {
         let server = Server::start(flavour);
         let mut events = server.events();
@@ -426,7 +433,8 @@ on_every_server! {
         }
     }
 
-    /// Without a token, the watchdog could not tell the watched hold from a later one of the same owner.
+    /// `WATCHDOG` is refused for a lock written by other software, which has no token. Without a token, the watchdog
+    /// could not tell the watched hold from a later one of the same owner.
     fn a_lock_without_a_token_cannot_be_watched(flavour) {
         let server = Server::start(flavour);
         for write in ["SET k o PX 600000", "SET k o", "HSET k o 2"] {
@@ -444,7 +452,8 @@ on_every_server! {
         assert_eq!(watchdogs(&server), 0);
     }
 
-    /// The watch continues, and is rescheduled to renew the shortened lease in time.
+    /// If the owner shortens a watched lease with `LOCK.RENEW`, the watchdog moves its next renewal forward so that the
+    /// lease does not expire.
     fn a_lease_that_its_owner_shortens_is_renewed_sooner(flavour) {
         let server = Server::start(flavour);
         let mut holder = server.raw();
@@ -476,7 +485,8 @@ on_every_server! {
         for waits in [false, true] {
             let mut holder = server.raw();
             let before = lost(&server);
-            // The short lease is pipelined with the sleep, so that it cannot be renewed in between.
+            // In the case without a waiter, the 30 ms acquire is pipelined with `DEBUG SLEEP`, so that the watchdog
+            // cannot renew it in between.
             let acquire = format!("LOCK.ACQUIRE k o {} WATCHDOG", if waits { TTL } else { 30 });
             if waits {
                 let old = holder.call(acquire).as_int();
@@ -493,14 +503,16 @@ on_every_server! {
         }
     }
 
-    /// redisson#3712: a lock that was lost and acquired again is not renewed any more.
+    /// The watchdog renews a lock that was lost and then acquired again. In redisson#3712, such a lock was no longer
+    /// renewed.
     fn a_lock_that_is_acquired_again_is_watched_again(flavour) {
         let server = Server::start(flavour);
         let mut client = server.raw();
         let mut token = watch(&mut client, "k");
         server.call("DEL k");
         wait_until("the loss", || lost(&server) == 1);
-        // Acquire again after the loss was detected, and then before it can be. Both losses are reported.
+        // The first round acquires after the watchdog has detected the loss above. The second deletes and acquires in
+        // one pipeline, before the watchdog can notice. Both losses must be counted.
         let acquire = format!("LOCK.ACQUIRE k o {TTL} WATCHDOG");
         for (before, losses) in [("PING", 1), ("DEL k", 2)] {
             let old = token;
@@ -515,7 +527,8 @@ on_every_server! {
         assert_eq!(lost(&server), 2);
     }
 
-    /// `LOCK.RENEW`, a re-entry and `PEXPIRE` do not end the watch, and the watchdog does not undo them.
+    /// The watchdog does not shorten a lease that `LOCK.RENEW`, a re-entry, `PEXPIRE` or `PERSIST` has extended, and it
+    /// keeps watching that lock.
     fn a_renewal_never_shortens_a_lease(flavour) {
         let server = Server::start(flavour);
         let mut client = server.raw();
@@ -528,7 +541,8 @@ on_every_server! {
         }
         let all = || LENGTHENINGS.map(|(key, _)| server.deadline(key));
         let before = all();
-        // After three renewals of `metronome`, the watchdog has checked every other key.
+        // The lock `metronome` measures time: after three of its renewals, the watchdog has also checked all the other
+        // keys.
         for _ in 0..3 {
             renewal(&server, "metronome");
         }
@@ -557,7 +571,7 @@ on_every_server! {
         let deadline = server.deadline("k");
         assert!(is_after(waiter(&server, "k").read().as_int(), deadline));
         assert_eq!(lost(&server), 0);
-        // Releasing all holds from one connection ends the watches of all three.
+        // Three connections watch the same lock. When one of them releases all its holds, all three watches end.
         assert_eq!(server.call("LOCK.RELEASE k w"), 1);
         let mut clients = [(); 3].map(|()| server.raw());
         for client in &mut clients {
@@ -671,8 +685,8 @@ on_every_server! {
         unload(&server);
     }
 
-    /// The server does not tell a module which connection runs a script, so the watch could never end. The request
-    /// fails without granting the lock.
+    /// A request with `WATCHDOG` fails in a script, without granting the lock. The server does not tell a module which
+    /// connection runs a script, so the watchdog could not stop when that connection closes.
     fn a_script_is_refused_a_watch(flavour) needs(cross_slot) {
         let server = Server::start(flavour).into_new_node();
         assert!(server.call("LOCK.ACQUIRE r o 600000").as_int() > 0);
@@ -713,7 +727,8 @@ on_every_server! {
         }
     }
 
-    /// Pools may reset a connection when it is returned. It stays open, so the watch continues.
+    /// The watchdog keeps renewing after `SELECT`, `RESET` and similar commands, because the connection stays open.
+    /// Pools may reset a connection when it is returned.
     fn a_watch_outlives_what_the_connection_does_next(flavour) needs(databases) {
         let server = Server::start(flavour);
         let mut client = server.raw();
@@ -757,7 +772,8 @@ on_every_server! {
         unload(&server);
     }
 
-    /// A watch needs a timer, and the server refuses to unload a module with a pending timer.
+    /// The module cannot be unloaded while the watchdog renews a lock. The watchdog needs a timer, and the server
+    /// refuses to unload a module with a pending timer.
     fn the_module_stays_while_something_is_watched(flavour) {
         let server = Server::start(flavour);
         let path = testkit::module_path();
@@ -777,7 +793,8 @@ on_every_server! {
         }
     }
 
-    /// The client still holds the lock, and can restart the watch with `LOCK.RENEW ... WATCHDOG`.
+    /// Watchdog renewals do not survive a restart or a failover. The client still holds the lock, and can resume them
+    /// with `LOCK.RENEW ... WATCHDOG`.
     fn a_server_that_starts_or_is_promoted_knows_no_watch(flavour) {
         let server = Server::start(flavour);
         let mut holder = server.raw();
@@ -801,8 +818,9 @@ on_every_server! {
         }
     }
 
-    /// A write during `CLIENT PAUSE` would abort the server. A primary with too few replicas may have been replaced,
-    /// and the lease may have expired on the new primary.
+    /// The watchdog does not renew while writes are paused or refused, and resumes afterwards. A write during
+    /// `CLIENT PAUSE` would abort the server. A primary with too few replicas may have been replaced, and the lease may
+    /// have expired on the new primary.
     fn nothing_is_renewed_while_the_server_writes_nothing(flavour) {
         const LONGER: i64 = 3_000;
         for (halt, go_on) in HALTS {
@@ -820,7 +838,8 @@ on_every_server! {
         }
     }
 
-    /// If writes are refused for long enough, the lease is lost, just as if the client renewed it itself.
+    /// A watched lease expires if the server refuses writes for long enough. A client that sent its own renewals would
+    /// lose it too.
     fn a_lease_expires_while_the_server_refuses_writes(flavour) {
         let server = Server::start(flavour);
         let mut holder = server.raw();
@@ -832,7 +851,8 @@ on_every_server! {
         wait_until("the lease to expire", || server.call("EXISTS k") == 0);
     }
 
-    /// This must work even while the timer also has a pending hand-over that it cannot write.
+    /// If the watchdog cannot write its renewals, it closes the holder's connection before the lease ends. It must do
+    /// so even while the module's timer is also waiting to grant another lock (`other`).
     fn a_connection_is_closed_before_its_lease_ends_when_renewals_stay_refused(flavour) {
         for (halt, go_on) in HALTS {
             let server = Server::start(flavour);

@@ -22,8 +22,8 @@ fn may_lock(flavour: Flavour) -> String {
     names.collect::<Vec<_>>().join(" ")
 }
 
-/// Every command outside the module, padded to its arity. Each argument is `lock:1`, so that key patterns cause no
-/// denial.
+/// Builds a call of every command other than `LOCK.*`, with as many arguments as its arity requires. Each argument is
+/// the permitted key `lock:1`, so that a denial cannot come from the ACL's key patterns.
 fn others(server: &Server) -> Vec<Words> {
     let list = server.call("COMMAND LIST");
     let names: Vec<&str> = list.items().iter().map(Reply::as_text).collect();
@@ -224,7 +224,7 @@ fn monitored(server: &Server, monitor: &mut Raw) -> String {
     shown.join("\n")
 }
 
-/// The logs of slow and of large commands.
+/// Returns the contents of `SLOWLOG` and of all `COMMANDLOG` logs as text.
 fn slow_commands(server: &Server) -> String {
     let mut shown = vec![server.call("SLOWLOG GET -1")];
     for kind in ["slow", "large-request", "large-reply"] {
@@ -352,7 +352,8 @@ on_every_server! {
     }
 }
 
-/// Sends `count` clients of one user to wait for a lock, and returns those that wait.
+/// Sends blocking requests for `key` on `count` connections of `user`. Returns the connections that were queued; the
+/// others must get `QUEUEFULL`.
 fn flood(server: &Server, user: &str, key: &str, count: usize) -> Vec<Raw> {
     let mut clients = Vec::new();
     for number in 0..count {
@@ -452,7 +453,7 @@ on_every_server! {
         assert!(greedy.call(("LOCK.ACQUIRE", "flood:3", "x", LONG, "BLOCK", 0)).as_int() > 0);
         other.send(("LOCK.ACQUIRE", "lock:1", "other", LONG, "BLOCK", 0));
         server.wait_for_blocked(4);
-        // A grant, a timeout and a disconnect each free one of the user's places.
+        // A waiter stops counting towards the per-user limit when it is granted, times out or disconnects.
         assert_eq!(server.call("LOCK.RELEASE flood:1 o"), 1);
         assert!(waiting.remove(0).read().as_int() > 0);
         assert!(greedy.call(("LOCK.ACQUIRE", "flood:2", "x", LONG, "BLOCK", 1)).is_nil());
@@ -466,7 +467,7 @@ on_every_server! {
         }
         server.wait_for_blocked(4);
         assert_eq!(greedy.call("LOCK.ACQUIRE flood:2 x 50000 BLOCK 0"), refusal);
-        // Lowering the limit removes no existing waiter.
+        // Lowering `lock.max-waiters-per-user` does not remove existing waiters.
         assert_eq!(server.call("CONFIG SET lock.max-waiters-per-user 0"), "OK");
         server.wait_for_blocked(4);
         let refused = server.call("LOCK.ACQUIRE lock:1 x 50000 BLOCK 0");

@@ -23,7 +23,7 @@ fn module_lines(dir: &Path) -> Vec<String> {
         .collect()
 }
 
-/// The `loadmodule` line that a server writes.
+/// The `loadmodule` line that `CONFIG REWRITE` writes for a module loaded without arguments.
 fn load_line() -> String {
     format!("loadmodule {}", module_path().display())
 }
@@ -105,7 +105,8 @@ fn ask<T: FromRedisValue>(ports: [u16; 2], command: &Cmd) -> T {
     })
 }
 
-/// Takes a lock over and over until told to stop. `last` is the token of whoever holds it.
+/// Repeatedly acquires, renews and releases the lock `hot` until `stop` is set. `last` stores the latest token, and its
+/// mutex detects two concurrent holders.
 fn keep_locking(ports: [u16; 2], owner: &str, last: &Mutex<i64>, stop: &AtomicBool) {
     for request in 0.. {
         let mut acquire = cmd("LOCK.ACQUIRE");
@@ -149,6 +150,7 @@ fn upgrade(
 }
 
 on_every_server! {
+    /// After `CONFIG REWRITE`, the file has exactly one `loadmodule` line and the server restarts with its settings.
     /// Sentinel sends `CONFIG REWRITE` to the servers that it reconfigures.
     fn a_rewritten_configuration_loads_the_module_once(flavour) needs(own_config) {
         let mut server = Server::build(flavour)
@@ -239,7 +241,8 @@ on_every_server! {
         assert!(server.call("LOCK.ACQUIRE k o 60000").as_int() > 0);
     }
 
-    /// `CONFIG REWRITE` adds `loadmodule` to the main file and leaves included files unchanged.
+    /// If `loadmodule` is in an included file, the server fails to start after `CONFIG REWRITE`. The rewrite adds the
+    /// line to the main file too, so the module is loaded twice.
     fn an_included_file_loads_the_module_a_second_time_after_a_rewrite(flavour) needs(own_config) {
         let included = tempfile::NamedTempFile::new().unwrap();
         fs::write(&included, load_line()).unwrap();
@@ -259,7 +262,8 @@ on_every_server! {
         assert!(server.call("LOCK.ACQUIRE k o 60000").as_int() > 0);
     }
 
-    /// Clients keep acquiring and releasing a lock throughout.
+    /// No lock is lost when a primary and its replica are upgraded and then rolled back. Clients keep acquiring and
+    /// releasing a lock throughout.
     fn upgrades_and_roll_backs_lose_no_lock(flavour) needs(own_config) {
         let dir = tempfile::tempdir().unwrap();
         let libraries = ["primary", "replica"].map(|name| dir.path().join(name));
@@ -295,7 +299,8 @@ on_every_server! {
         });
     }
 
-    /// Only the address, directory and module path are replaced for the test.
+    /// A server starts with the settings of the Docker images. Only the address, directory and module path are replaced
+    /// for the test.
     fn the_configuration_of_the_images_starts_a_server(flavour) needs(own_config) {
         let file = packaged("docker/lock.conf");
         let settings: Vec<(&str, &str)> = file

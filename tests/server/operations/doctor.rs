@@ -115,7 +115,8 @@ on_every_server! {
         assert_eq!(says(&server, "CONFIG SET cluster-allow-replica-migration no."), server.is_whole_cluster());
         let settings = "CONFIG SET min-replicas-to-write 1 lock.max-ttl 60000 cluster-allow-replica-migration no";
         assert_eq!(server.call(settings), "OK");
-        // The primary counts the replica only shortly after the sync. A stall could also start a quiet time.
+        // Poll, because the primary starts counting the replica a moment after the sync. A stall of the server could
+        // also start a quiet time (a pause in granting), which `LOCK.QUIET END` ends.
         wait_until("the doctor to find nothing", || {
             server.call("LOCK.QUIET END");
             advice(&server) == [HEALTHY]
@@ -163,7 +164,7 @@ on_every_server! {
         fs::write(server.dir().join("a.more"), "# a comment\n  min-slaves-max-lag \"2\"\n").unwrap();
         append_to_file(&server, "include *.more\n");
         assert!(!says(&server, "would undo") && !says(&server, "cannot read"), "{:?}", lines(&server));
-        // A file that includes itself.
+        // A configuration file that includes itself is reported as unreadable.
         append_to_file(&server, "include server.conf\n");
         assert!(says(&server, "cannot read"));
     }
@@ -201,7 +202,8 @@ on_every_server! {
                 .config("min-replicas-to-write", "1")
                 .config("min-replicas-max-lag", lag)
                 .start();
-            // Without a replica the quiet time does not count down, so its value is exact.
+            // The quiet time (the pause in granting after a start) does not count down while the required replica is
+            // missing, so the test can compare its exact length.
             let ms = (1 + assumed_s + 2) * 1_000;
             assert_eq!(server.info_number("lock", "lock_quiet_ms"), ms + ms / 100 + 2);
         }

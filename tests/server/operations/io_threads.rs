@@ -4,8 +4,8 @@ use std::thread;
 
 use testkit::{Flavour, Server, on_every_server, wait_until};
 
-/// Starts a server whose I/O threads extract the keys of commands. Except on Redis 8.4 and later, this needs cluster
-/// mode.
+/// Starts a server whose I/O threads extract the keys of commands. Redis 8.4 and later do so in standalone mode. Other
+/// servers are started in cluster mode for that purpose.
 pub(crate) fn with_io_threads(flavour: Flavour) -> Server {
     let mut builder = Server::build(flavour).config("io-threads", "4");
     if !flavour.is_redis() {
@@ -25,8 +25,9 @@ pub(crate) fn with_io_threads(flavour: Flavour) -> Server {
 }
 
 on_every_server! {
-    /// For a command with the flag `getkeys-api`, servers call the module on an I/O thread to get the keys. That is not
-    /// thread-safe and crashes them within seconds.
+    /// Guards and multi-key commands do not crash a server with I/O threads. If they had the flag `getkeys-api`, the
+    /// server would call the module on an I/O thread to get their keys. That is not thread-safe, and crashes the server
+    /// within seconds.
     fn commands_with_several_keys_leave_a_server_with_io_threads_alive(flavour) {
         let server = with_io_threads(flavour);
         let token = server.call("LOCK.ACQUIRE {l} o 600000").as_int();

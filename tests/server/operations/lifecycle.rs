@@ -7,7 +7,7 @@ use std::path::Path;
 use testkit::waiters::unload;
 use testkit::{Reply, Server, module_path, on_every_server, on_servers, wait_until};
 
-/// Makes a lock in each layout.
+/// Creates locks in the module's own format, and in the plain string and hash formats of other libraries.
 fn fill(server: &Server) {
     let replies = server.raw().pipeline([
         "LOCK.ACQUIRE held o 1000000",
@@ -27,7 +27,7 @@ fn load(server: &Server, path: &Path) -> Reply {
     server.call(("MODULE", "LOAD", path.to_str().unwrap()))
 }
 
-/// What `MODULE LIST` says of the module.
+/// The entry for the `lock` module in `MODULE LIST`.
 fn listed(server: &Server) -> Reply {
     let modules = server.call("MODULE LIST");
     let mut modules = modules.items().iter();
@@ -37,7 +37,8 @@ fn listed(server: &Server) -> Reply {
         .clone()
 }
 
-/// The commands of the ACL category of the module, in order. Redis before 7.4 has no such categories.
+/// The sorted names of the commands in the ACL category `@lock`. Empty on Redis before 7.4, where modules cannot add
+/// categories.
 fn category(server: &Server) -> Vec<String> {
     let reply = server.call(server.flavour().list_lock_category());
     if server.flavour().has_lock_category() {
@@ -149,7 +150,8 @@ on_every_server! {
         let allowed = if flavour.has_lock_category() {
             "+@lock"
         } else if flavour.at_least_7_2() {
-            // From 7.2 on, Redis crashes when it unloads any module whose command an ACL rule names.
+            // Use a category here. From 7.2 on, Redis crashes when it unloads a module while an ACL rule names one of
+            // that module's commands.
             "+@write"
         } else {
             "+lock.acquire"
@@ -167,7 +169,8 @@ on_every_server! {
         }
     }
 
-    /// The server itself refuses to unload a module that has blocked clients or timers.
+    /// `MODULE UNLOAD` fails while a client waits or the watchdog renews a lock. The server itself refuses to unload a
+    /// module that has blocked clients or timers.
     fn the_module_stays_while_somebody_waits_or_is_watched(flavour) needs(databases) {
         let server = Server::start(flavour);
         let holder = "LOCK.ACQUIRE k o 1000000";
@@ -300,7 +303,8 @@ on_every_server! {
         }
     }
 
-    /// The panic message must not be used as a format string, or its `%n` would crash the server.
+    /// A panic in a command becomes an error reply and a log line. The panic message must not be used as a format
+    /// string, or its `%n` would crash the server.
     fn a_bug_is_an_error_and_a_line_in_the_log(flavour) {
         // The test counts log lines, and a replica would add some.
         let server = Server::build(flavour).without_follower().start();

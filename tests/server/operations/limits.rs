@@ -55,8 +55,8 @@ on_every_server! {
         }
     }
 
-    /// The server may reallocate a value that another module reads in its keyspace event handler. If this module still
-    /// had the key open, it would use freed memory.
+    /// Another module can safely read or delete a lock in its keyspace event handler. The server may reallocate the
+    /// value during such a read, so this module would use freed memory if it still had the key open.
     fn another_module_may_read_and_delete_a_lock_that_it_hears_of(flavour) needs(cross_slot) {
         let server = Server::build(flavour).overwriting_freed_memory().start();
         server.load_neighbour();
@@ -84,7 +84,7 @@ on_every_server! {
         assert!(server.call("LOCK.RACQUIRE prey o 50000").as_int() > 0);
         assert!(server.call("LOCK.MACQUIRE 3 prey:1 k prey:2 o 50000").as_int() > 0);
         assert_eq!(server.call("EXISTS prey prey:1 k prey:2"), 1);
-        // Releasing a foreign lock also triggers the other module's handler.
+        // Releasing a lock in another library's hash format also triggers the other module's keyspace event handler.
         assert_eq!(server.call("HSET hash o 1"), 1);
         assert_eq!(server.call("LOCK.RELEASE hash o"), 1);
         assert_eq!(server.call("PING"), "PONG");
@@ -102,10 +102,11 @@ on_every_server! {
             assert_eq!(greedy.call(ask(key)), 0, "{key}");
         }
         assert_eq!(greedy.call(ask("d")), full("lock.max-waiters-per-client"));
-        // A retry needs no new place, and other connections have their own limit.
+        // A retry reuses its queue entry, so it is accepted. `lock.max-waiters-per-client` is counted separately for
+        // other connections.
         assert_eq!(greedy.call(ask("a")), 0);
         assert_eq!(server.call(ask("d")), 0);
-        // Withdrawing a request frees its place.
+        // A request that is withdrawn with `QUEUE 0` no longer counts towards the connection's limit.
         assert!(greedy.call(format!("LOCK.ACQUIRE b w {LONG} QUEUE 0 REQID r")).is_nil());
         let again = format!("LOCK.ACQUIRE b x {LONG} QUEUE 60000 REQID s");
         assert_eq!(greedy.call(&again), 0);
@@ -176,7 +177,8 @@ on_every_server! {
         assert!(waiting[0].read().as_int() > 0);
     }
 
-    /// Otherwise `NOTIFY` would let a lock-only user publish on other users' channels.
+    /// `NOTIFY` publishes only on channels that the requester's ACL allows. Otherwise a user with only the lock
+    /// commands could publish on other users' channels.
     fn a_grant_is_published_only_where_its_user_may_publish(flavour) {
         let server = Server::start(flavour);
         let mut user = login(&server, "user", "resetchannels &mine:* ~* +@all");
@@ -193,7 +195,8 @@ on_every_server! {
         assert_eq!(listener.read().items()[1..], ["mine:1", "1"].map(Reply::bulk));
     }
 
-    /// Permissions are checked again at the grant, as for `BLPOP`. The lock goes to the next waiter.
+    /// A waiter that has lost access to the key gets `NOPERM`, and the lock goes to the next waiter. Permissions are
+    /// checked again at the grant, as for `BLPOP`.
     fn who_may_not_use_a_lock_any_more_is_not_granted_it(flavour) {
         let server = Server::start(flavour);
         for change in ["resetkeys ~other:*", "resetkeys"] {

@@ -1,5 +1,5 @@
-//! What an operator sees: events of the module's own, `INFO lock`, settings, the log, and the shape
-//! of every reply in both protocols.
+//! What an operator sees: the module's keyspace events, `INFO lock`, settings, the log, and the structure of every
+//! reply in RESP2 and RESP3.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -105,7 +105,7 @@ const COUNTED: [(&str, &str); 73] = [
     ("LOCK.DOCTOR", ""),
     ("LOCK.HELP", ""),
     ("INFO lock", ""),
-    // Locks of other software.
+    // Renewals and releases of locks written by other software are counted too.
     ("SET plain o", ""),
     ("LOCK.RENEW plain o 100000", "renewals 1"),
     ("LOCK.RELEASE plain o", "releases 1"),
@@ -146,7 +146,7 @@ const COUNTED: [(&str, &str); 73] = [
     ("LOCK.NODE END v o", "releases 1"),
 ];
 
-/// The settings with their defaults and their ranges.
+/// The numeric settings, each as name, default, minimum and maximum.
 const SETTINGS: [(&str, i64, i64, i64); 22] = [
     ("lock.max-ttl", 0, 0, 9_007_199_254_740_991),
     ("lock.max-keys", 10_000_000, 1, 10_000_000),
@@ -182,7 +182,7 @@ const OTHER_SETTINGS: usize = 7;
 
 /// A sequence of setting changes, and whether each triggers the eviction warning.
 const EVICTION: [(&str, &str, bool); 10] = [
-    // Without a limit nothing is evicted.
+    // Without `maxmemory` nothing is evicted, so the policy alone causes no warning.
     ("maxmemory-policy", "allkeys-lru", false),
     ("maxmemory", "100mb", true),
     ("maxmemory-policy", "volatile-ttl", false),
@@ -195,8 +195,8 @@ const EVICTION: [(&str, &str, bool); 10] = [
     ("maxmemory", "100mb", true),
 ];
 
-/// Commands in order, with the shapes of their replies in RESP3: see [`shape`]. The key `k` is held
-/// by `o`.
+/// A sequence of commands, each with the structure of its RESP3 reply in the notation of [`shape`]. The first command
+/// acquires `k` for the owner `o`.
 const SHAPES: [(&str, &str); 71] = [
     ("LOCK.ACQUIRE k o 100000", "#"),
     ("LOCK.ACQUIRE k o 100000", "nil"),
@@ -348,7 +348,7 @@ fn is_timed(field: &str) -> bool {
 struct Ledger<'s> {
     server: &'s Server,
     fields: BTreeMap<String, u64>,
-    /// The fields that have changed at some time.
+    /// The fields that have changed in at least one check so far.
     changed: BTreeSet<String>,
 }
 
@@ -420,7 +420,8 @@ fn count_waits(server: &Server, client: &mut Raw, ledger: &mut Ledger<'_>) {
     ledger.counts("a place that is given up", given_up);
 }
 
-/// Checks the counters for expiries with and without waiters, and for an undelivered grant.
+/// Checks the counters for expiries with and without waiters, and for a grant whose client is killed before it gets the
+/// reply.
 fn count_expiries(server: &Server, client: &mut Raw, ledger: &mut Ledger<'_>) {
     let mut waiter = waiting(server, "LOCK.ACQUIRE k v 100000 BLOCK 0 WATCHDOG");
     ledger.counts("a wait", "contended_keys 1, waiters 1");
@@ -556,7 +557,8 @@ fn has_shape(reply: &Reply, expected: &str, is_resp3: bool, what: &str) {
 }
 
 on_every_server! {
-    /// Covers events that involve several clients. `storage/effects.rs` covers those of single commands.
+    /// Checks the keyspace events of hand-overs, expiries and the watchdog. `storage/effects.rs` covers the events of
+    /// single commands.
     fn events_tell_what_happens_to_a_lock(flavour) {
         let server = Server::start(flavour);
         let mut holder = server.raw();
@@ -624,8 +626,8 @@ on_every_server! {
         assert_eq!(seen, expected);
     }
 
-    /// Redis 8 may delete a key in the same millisecond as its deadline. With `hz 500` that happens to many of these
-    /// keys.
+    /// Every lease that expires while its lock has a waiter emits `lock.expired` and is counted. Redis 8 may delete a
+    /// key in the same millisecond as its deadline, and `hz 500` makes that happen to many of these keys.
     fn every_lease_that_expires_with_waiters_is_told_and_counted(flavour) {
         const COUNT: i64 = 100;
         let server = Server::build(flavour).config("hz", "500").start();
@@ -746,7 +748,8 @@ on_every_server! {
     }
 
     fn every_counter_counts_what_it_says(flavour) needs(cross_slot) {
-        // With a synced append-only file, the node can vote without a quiet time.
+        // `into_new_node` ends the pause in voting after the start, so the server accepts the `LOCK.NODE` votes in
+        // `COUNTED`.
         let server = Server::build(flavour).aof().start().into_new_node();
         let mut ledger = Ledger::of(&server);
         let mut client = server.raw();
@@ -802,7 +805,8 @@ on_every_server! {
         }
     }
 
-    /// The waits get longer each time, so the test knows which one each percentile must report.
+    /// The `wait_ms_*` percentiles match the measured waits. Each wait is longer than the previous one, so the test
+    /// knows which wait each percentile must report.
     fn percentiles_tell_how_long_clients_waited(flavour) {
         let server = Server::start(flavour);
         let figure = |name: &str| fields(&server, "lock")[&format!("wait_ms_{name}")].cast_signed();
@@ -940,11 +944,12 @@ on_every_server! {
         };
         memory_after(2_000);
         let before = memory_after(2_000);
-        // The bound allows less than one leaked byte per setting read.
+        // The margin is so small that leaking one byte each time a setting is read would exceed it.
         wait_until("no growth", || memory_after(10_000) < before + 30_000);
     }
 
-    /// With eviction enabled, the module gets a callback for each removed key, which must not leak.
+    /// Expired locks do not leak memory. The test enables eviction, because the module then gets a callback for each
+    /// removed key.
     fn locks_that_expired_cost_no_memory(flavour) {
         let server = Server::build(flavour).without_follower().start();
         server.call("CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru");
@@ -984,7 +989,8 @@ on_every_server! {
         }
     }
 
-    /// Redis 7.0 does not tell modules what it evicts.
+    /// Evicted locks are counted in `INFO lock` and logged, except on Redis 7.0, which does not tell modules what it
+    /// evicts.
     fn locks_that_are_evicted_are_counted_and_logged(flavour) {
         let server = Server::build(flavour).config("maxmemory-policy", "volatile-ttl").start();
         server.call("SET other v PX 1000000");
@@ -1040,7 +1046,7 @@ on_every_server! {
         }
     }
 
-    /// RESP2 has no maps and encodes nil differently.
+    /// Checks the structure of each command's reply in RESP2 and RESP3. RESP2 has no maps and encodes nil differently.
     fn every_reply_has_its_shape_in_both_protocols(flavour) needs(cross_slot) {
         let mut called = BTreeSet::new();
         for is_resp3 in [false, true] {

@@ -36,7 +36,8 @@ fn texts(json: &Value) -> Vec<&str> {
 }
 
 on_every_server! {
-    /// The exporter expects a flat list of names and values, all as strings.
+    /// The Prometheus exporter's script returns every `INFO` metric of both modules. The exporter expects a flat list
+    /// of names and values, all as strings.
     fn the_script_of_the_exporter_has_every_figure(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE k o 60000");

@@ -1,5 +1,5 @@
-//! The ACL rules that the operating guide gives to people and to the exporter. The conformance suite checks those of
-//! applications with each client.
+//! The ACL rules that the documentation recommends for viewers, operators, applications and the Prometheus exporter.
+//! The conformance suite also checks the rules for applications with each client package.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use testkit::access::documented_rules;
 use testkit::waiting::waiter;
 use testkit::{Raw, Server, on_every_server, root};
 
-/// A connection that has only the rules of this role.
+/// Creates `user` with its documented ACL rules, and returns a connection authenticated as that user.
 fn login(server: &Server, user: &str) -> Raw {
     let rules = documented_rules(user, "server");
     assert_eq!(

@@ -11,7 +11,7 @@ fn start(flavour: Flavour, hold_ms: &str, wait_ms: &str) -> Server {
     Server::build(flavour).module_args(&args).start()
 }
 
-/// Each entry as "event key owner holder".
+/// Formats each entry of a `LOCK.SLOWLOG` reply as "event key owner holder", with `-` for nil.
 fn summary(log: &Reply) -> Vec<String> {
     let line = |entry: &Reply| {
         let fields = ["event", "key", "owner", "holder"].map(|name| entry.field(name));
@@ -76,7 +76,8 @@ on_every_server! {
     fn only_the_last_release_of_a_long_hold_is_logged(flavour) {
         let server = start(flavour, "3600000", NEVER);
         hold_and_release(&server, "short");
-        // A lock acquired twice, two hours ago, as inherited after a restart or failover.
+        // Store a lock with two holds that was granted two hours ago, like one inherited from before a restart or
+        // failover.
         server.call(format!("SET long lk1:{}:2:alice", unix_micros() - 7_200_000_000));
         assert_eq!(server.call("LOCK.RELEASE long alice"), 1);
         assert!(logged(&server).is_empty());
@@ -220,7 +221,8 @@ on_every_server! {
         assert_eq!(metric(&server, "waiters"), 5_101);
     }
 
-    /// With a connection pool, a release can overtake a renewal.
+    /// A renewal that arrives after the owner's release does not count in `lost_leases`. With a connection pool, a
+    /// release can overtake a renewal.
     fn a_renewal_after_the_release_is_no_lost_lease(flavour) {
         let server = Server::start(flavour);
         let token = server.call("LOCK.ACQUIRE k alice 600000").as_int();

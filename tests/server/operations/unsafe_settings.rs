@@ -1,4 +1,4 @@
-//! Settings of the server that would give a lock a second holder.
+//! Server settings that could let two owners hold the same lock, and how the module prevents or reports that.
 
 use std::fs;
 
@@ -16,7 +16,7 @@ on_every_server! {
         let token = primary.call("LOCK.ACQUIRE held o 1000000").as_int();
         let replica = Server::build(flavour).config("replica-read-only", "no").replica_of(&primary).start();
         replica.wait_in_sync_with(&primary);
-        // Without lock.max-ttl nothing is promised across servers.
+        // Without `lock.max-ttl` the module guarantees nothing across servers, so a writable replica may grant locks.
         assert!(replica.call("LOCK.ACQUIRE local o 1000000").as_int() > 0);
         let advice = doctor(&replica);
         assert!(advice.contains("CONFIG SET replica-read-only yes.") && !advice.contains("grants no locks"), "{advice}");
@@ -60,8 +60,9 @@ on_every_server! {
         assert!(!(doctor(&server) + &server.log()).contains("disabled or renamed"));
     }
 
-    /// `LOCK.DOCTOR` recommends ACLs instead of `rename-command`. This also verifies that the module writes only the
-    /// commands that the doctor checks for.
+    /// Locks are persisted even if the ACL denies the native commands that store them, such as `SET`. That is why
+    /// `LOCK.DOCTOR` recommends ACLs instead of `rename-command`. The test also verifies that the module writes only
+    /// the commands that the doctor checks for.
     fn locks_are_stored_although_the_acl_denies_those_commands(flavour) needs(own_config) {
         let server = Server::build(flavour).aof().without_follower().start();
         server.call("HSET hash o 2");

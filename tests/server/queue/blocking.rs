@@ -24,7 +24,7 @@ fn queue(server: &Server, key: &str) -> Words {
     Words(queue.items().iter().map(owner).collect())
 }
 
-/// How long the first in a queue has waited, in milliseconds.
+/// How long the first waiter for `key` has waited, in milliseconds.
 fn waited(server: &Server, key: &str) -> i64 {
     server.call(("LOCK.QUEUE", key)).items()[0]
         .field("waited")
@@ -51,7 +51,7 @@ const RUN: &str = "return redis.call(unpack(ARGV))";
 const RUN_LIBRARY: &str = "#!lua name=lib\n\
     redis.register_function('run', function(keys, args) return redis.call(unpack(args)) end)";
 
-/// `EVAL` or `FCALL` of a script with one key, with all other words as arguments.
+/// Builds an `EVAL` or `FCALL` command (`kind`) that runs `script` with one key and the space-separated `args`.
 fn call_script(kind: &str, script: &str, key: &str, args: &str) -> Words {
     let head = [kind, script, "1", key].into_iter();
     Words(head.chain(args.split_whitespace()).map(Vec::from).collect())
@@ -65,7 +65,8 @@ fn lock_events(events: &mut Events) -> Vec<Words> {
 }
 
 on_every_server! {
-    /// redisson#763, redisson#5761, redisson#3891, redisson#4744, python-redis-lock#71
+    /// Waiters are granted the lock in arrival order (redisson#763, redisson#5761, redisson#3891, redisson#4744,
+    /// python-redis-lock#71).
     fn the_first_to_come_is_the_first_to_be_granted(flavour) {
         let server = Server::start(flavour);
         let mut token = server.call("LOCK.ACQUIRE k holder 600000").as_int();
@@ -143,7 +144,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// redisson#543, python-redis-lock#73
+    /// `BLOCK 0` waits without a timeout (redisson#543, python-redis-lock#73).
     fn a_wait_of_zero_lasts_until_the_grant(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE k a 600000");
@@ -161,7 +162,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// redisson#543, python-redis-lock#73, python-redis-lock#74
+    /// An invalid `BLOCK` timeout gets an error (redisson#543, python-redis-lock#73, python-redis-lock#74).
     fn a_timeout_that_is_none_is_an_error(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE held a 600000");
@@ -230,7 +231,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// python-redis-lock#58
+    /// A new request right after a release or deletion does not overtake a waiter (python-redis-lock#58).
     fn nobody_overtakes_when_a_lock_is_freed(flavour) {
         let server = Server::start(flavour);
         let mut hasty = server.raw();
@@ -270,7 +271,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// python-redis-lock#58
+    /// A new request right after the lease expires does not overtake a waiter (python-redis-lock#58).
     fn nobody_overtakes_when_a_lease_expires(flavour) {
         let server = Server::start(flavour);
         let mut events = server.events();
@@ -315,7 +316,8 @@ on_every_server! {
     fn a_lease_that_was_shortened_by_hand_expires_like_any_other(flavour) {
         let server = Server::start(flavour);
         let (mut client, mut events) = (server.raw(), server.events());
-        // Redis 7.0 reads its clock twice in PEXPIRE, and makes it a DEL if the time has passed in between.
+        // Use 200 ms rather than a tiny TTL. Redis 7.0 reads its clock twice in `PEXPIRE`, and deletes the key instead
+        // of letting it expire if the deadline passes in between.
         for expiry in [&["PEXPIRE k 200"][..], &["PEXPIRE k 200", "DEBUG SLEEP 0.21"]] {
             server.call("LOCK.ACQUIRE k a 600000");
             let mut next = waiter(&server, "LOCK.ACQUIRE k b 600000 BLOCK 0");
@@ -331,7 +333,8 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// redisson#2355, node-redlock#313
+    /// Releasing an expired lock replies at once: -1 if the lock is free, or 0 if a waiter has got it (redisson#2355,
+    /// node-redlock#313).
     fn a_release_of_an_expired_lock_answers_at_once(flavour) {
         let server = Server::start(flavour);
         let mut late = server.raw();
@@ -414,7 +417,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// redisson#7367
+    /// Two blocked requests with the same owner and `REQID` get the same token and share one hold (redisson#7367).
     fn a_request_that_waits_twice_has_one_hold(flavour) {
         let server = Server::start(flavour);
         let mut stream = server.replication_stream();
@@ -464,7 +467,8 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// redisson#7367
+    /// A waiter's connection is killed before it gets its grant, but a retry arrives in the same event loop iteration.
+    /// The retry gets the token, and the grant is not undone (redisson#7367).
     fn a_request_that_is_sent_again_in_the_turn_of_the_grant_keeps_its_hold(flavour) {
         let server = Server::start(flavour);
         let request = "LOCK.ACQUIRE k b 600000 REQID r";
@@ -499,7 +503,7 @@ on_every_server! {
         server.call("LOCK.RELEASE k a");
         let token = waiting[0].read().as_int();
         assert_eq!(waiting[3].read(), token);
-        // The lease is the longer one of the two.
+        // The lease is the longer of the ttls that the two re-entrant requests asked for.
         let write = format!("SET k lk1:{token}:2:b PXAT {}", token / 1_000 + 900_000);
         assert_eq!(stream.writes(&server), [write.as_str()]);
         // A non-reentrant request stays queued, even if its owner now holds the lock.
@@ -513,7 +517,7 @@ on_every_server! {
         assert!(waiting[2].read().as_int() > token);
         release_last(&server, "k", "b");
 
-        // The hold of a client that is gone by the time of the grant is not counted.
+        // If one of the two clients is killed before it gets its reply, only its own hold is undone.
         for killed in [0, 1] {
             server.call("LOCK.ACQUIRE k a 600000");
             let mut waiting = [requests[0], requests[3]].map(|request| waiter(&server, request));
@@ -651,14 +655,15 @@ on_every_server! {
         });
         let mut stream = server.replication_stream();
         stream.until_marker(&server);
-        // `LOCK.RELEASE` hands over directly. After `DEL` and `PEXPIRE`, a recheck does it.
+        // `LOCK.RELEASE` grants the lock to the waiter directly. After `DEL` and `PEXPIRE`, the module's timer does so.
         for (place, free) in [(1, "LOCK.RELEASE k a"), (0, "DEL k"), (2, "PEXPIRE k 1")] {
             assert_eq!(clients[place].call(free), 1);
             let token = waiting[place].read().as_int();
             let (snapshot, mut written_to) = (server.snapshot(), 0);
             let record = &snapshot.get(databases[place], "k").expect("a lock").value;
             assert_eq!(*record, format!("lk1:{token}:1:b").as_str());
-            // The previous marker was written in database 0, so the stream starts there.
+            // `until_marker` wrote its previous marker in database 0, so that database is selected until the stream has
+            // a `SELECT`.
             for command in stream.until_marker(&server) {
                 match command.text(0) {
                     "SELECT" => written_to = command.int(1),
@@ -772,7 +777,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// redisson#970, redisson#2896
+    /// Waiting works with keys, owners and request ids that contain arbitrary bytes (redisson#970, redisson#2896).
     fn names_are_of_any_bytes(flavour) {
         let server = Server::start(flavour);
         let mut stream = server.replication_stream();
@@ -809,7 +814,8 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// redisson#763, redisson#5761, redisson#3891, redisson#4744, python-redis-lock#71
+    /// Sixty clients that keep rejoining the queue are granted in arrival order over 2,000 hand-overs (redisson#763,
+    /// redisson#5761, redisson#3891, redisson#4744, python-redis-lock#71).
     fn thousands_of_hand_overs_keep_the_order(flavour) {
         const CLIENTS: usize = 60;
         const HAND_OVERS: usize = 2_000;
@@ -844,7 +850,8 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// redisson#763, redisson#5761, redisson#3891, redisson#4744, python-redis-lock#71
+    /// When several threads compete for a lock, every waiter is woken and no two hold the lock at once (redisson#763,
+    /// redisson#5761, redisson#3891, redisson#4744, python-redis-lock#71).
     fn no_wake_up_is_lost_and_no_lock_is_held_twice(flavour) {
         const THREADS: i64 = 8;
         const ROUNDS: i64 = 60;

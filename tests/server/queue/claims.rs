@@ -1,4 +1,6 @@
-//! The time between a grant to a kept place (`QUEUE`) and the client's claim: lease, queue position and permissions.
+//! A `QUEUE` request stays in the queue without a blocked connection. When its turn comes, the server reserves the
+//! lock, and the client claims it by repeating the request. These tests cover the lease, the queue position,
+//! permissions and `maxmemory` around that claim.
 
 use testkit::waiters::{nobody_waits, queue, take};
 use testkit::{Server, on_every_server, wait_until};
@@ -10,7 +12,7 @@ fn request(owner: &str, ttl: i64, options: &str) -> String {
         .to_owned()
 }
 
-/// A request of the owner `s` from a script.
+/// An `EVAL` command whose script sends a `QUEUE` request for `k` as the owner `s`.
 const SCRIPT: &str = "EVAL return(redis.call('LOCK.ACQUIRE',KEYS[1],unpack(ARGV))) 1 k s 1000 REQID s QUEUE 60000 NOTIFY grants";
 
 fn lease(server: &Server) -> i64 {
@@ -25,7 +27,7 @@ fn pass_to(server: &Server, request: &str) -> i64 {
     server.call("LOCK.INFO k").field("token").as_int()
 }
 
-// The bounds of leases allow for Valkey's clock, which can be a millisecond ahead of the module's.
+// The expected lease ranges below are shifted by 1 ms, because Valkey's clock can be that far ahead of the module's.
 on_every_server! {
     fn a_place_gets_at_most_the_longest_lease_and_its_claim_sets_the_ttl(flavour) {
         let server = Server::start(flavour);
@@ -62,7 +64,8 @@ on_every_server! {
         for owner in ["slow", "next", "last"] {
             assert_eq!(server.call(request(owner, 50, "")), 0);
         }
-        // Only the first grant is short.
+        // Set `lock.max-ttl` only during this release, so that the grant to `slow` lasts 50 ms and later grants are not
+        // capped.
         server.raw().pipeline(["CONFIG SET lock.max-ttl 50", "LOCK.RELEASE k a", "CONFIG SET lock.max-ttl 0"]);
         wait_until("the grant to expire", || queue(&server) == ["last"]);
         assert_eq!(server.call(request("slow", 50, "")), 0);
@@ -98,7 +101,7 @@ on_every_server! {
         assert_eq!(server.call("EXISTS k"), 0);
     }
 
-    /// redis#13619: a call from another module has no ACL user.
+    /// A `QUEUE` request works when another module sends it, although such a call has no ACL user (redis#13619).
     fn another_module_can_keep_a_place(flavour) {
         let server = Server::start(flavour);
         server.load_relay();

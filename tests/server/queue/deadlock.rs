@@ -13,7 +13,7 @@ fn queue_full(limit: &str) -> Reply {
     Reply::Error(format!("QUEUEFULL too many waiters ({limit} reached)"))
 }
 
-/// A connection to a database.
+/// Opens a connection and selects `database`.
 fn connect(server: &Server, database: u32) -> Raw {
     let mut client = server.raw();
     assert_eq!(client.call(format!("SELECT {database}")), "OK");
@@ -87,8 +87,8 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// Two unrelated applications may both name their workers `1` and `2`. The error must also not reveal another
-    /// user's keys.
+    /// Waits in different databases, or of different ACL users, do not form a deadlock cycle. Two unrelated
+    /// applications may both name their workers `1` and `2`. The error must also not reveal another user's keys.
     fn a_cycle_is_one_of_a_database_and_a_user(flavour) needs(databases) {
         let server = Server::start(flavour);
         let user = "ACL SETUSER other on nopass ~o:* +@all";
@@ -136,7 +136,7 @@ on_every_server! {
         for (lock, owner) in [("x", "a"), ("y", "b"), ("z", "c")] {
             server.call(("LOCK.ACQUIRE", lock, owner, 600_000));
         }
-        // A chain a -> b -> c, a shortcut a -> c, and an owner `d` that holds nothing.
+        // These waits form no cycle: `a` waits for `b` and `c`, `b` waits for `c`, and `d` waits but holds nothing.
         let mut waiting = [
             waiter(&server, "LOCK.ACQUIRE y a 600000 BLOCK 0"),
             waiter(&server, "LOCK.ACQUIRE z b 600000 BLOCK 0"),
@@ -144,7 +144,8 @@ on_every_server! {
             waiter(&server, "LOCK.ACQUIRE x d 600000 BLOCK 0"),
             waiter(&server, "LOCK.ACQUIRE y d 600000 BLOCK 0"),
         ];
-        // A request that has timed out no longer counts towards a cycle.
+        // `c` would close a cycle by waiting for `x`. `a` may wait for `w`, which `c` holds, and that request simply
+        // times out.
         let mut c = server.raw();
         let closing = "LOCK.ACQUIRE x c 600000 BLOCK 0";
         assert_eq!(c.call(closing).error_code(), Some("DEADLOCK"));
@@ -192,7 +193,7 @@ on_every_server! {
 
     fn holders_that_know_no_module_are_in_the_cycle(flavour) {
         let server = Server::start(flavour);
-        // Both foreign layouts, string and hash, with and without a lease.
+        // Use locks in both formats of other libraries (a plain string and a hash), with and without a TTL.
         for leases in [["PERSIST x", "PERSIST y"], ["PEXPIRE x 600000", "PEXPIRE y 600000"]] {
             server.call("SET x a");
             server.call("HSET y b 2");
@@ -201,7 +202,7 @@ on_every_server! {
             for (request, cycle) in [
                 ("ACQUIRE x b", "b waits for x held by a, a waits for y held by b"),
                 ("RACQUIRE x b", "b waits for x held by a, a waits for y held by b"),
-                // Foreign locks cannot be re-entered, so the owner would wait for itself.
+                // Locks written by other libraries cannot be re-entered, so the owner would wait for itself.
                 ("RACQUIRE x a", "a waits for x held by a"),
                 ("RACQUIRE y b", "b waits for y held by b"),
             ] {
@@ -245,7 +246,8 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// Each refused request includes a lock held by its own owner, or by an owner that waits for it.
+    /// A blocking multi-key request gets `DEADLOCK` if one of its locks is held by the requester, or by an owner that
+    /// waits for the requester.
     fn two_owners_that_want_what_both_of_them_have_are_a_deadlock(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE x a 600000");
@@ -274,7 +276,8 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// The reader is compatible with the holders, but is queued behind a writer that waits for them.
+    /// A shared request can close a deadlock cycle even though it is compatible with the holders, because it would
+    /// queue behind a writer that waits for them.
     fn who_stands_behind_a_writer_waits_for_all_that_he_waits_for(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE {x}z a 600000");
@@ -305,7 +308,7 @@ on_every_server! {
         ] {
             assert_eq!(server.call(request), cycle, "{request}");
         }
-        // Owners that hold nothing that `m` needs may queue behind it.
+        // Other owners may queue behind `m`, as long as they do not hold a lock that `m` waits for.
         let mut behind = waiter(&server, "LOCK.ACQUIRE x c 600000 BLOCK 0");
         let mut second = waiter(&server, "LOCK.MACQUIRE 2 {x}z x d 600000 BLOCK 0");
         // The cycle is also found through two queues.
@@ -360,7 +363,7 @@ on_every_server! {
             writer.close();
             server.wait_for_blocked(0);
         }
-        // The other way round: the writer comes last.
+        // The cycle is also found if the reader waits first and the writer's request closes it.
         let mut reader = waiter(&server, "LOCK.ACQUIRE {x}z r2 600000 BLOCK 0 SHARED");
         let cycle = deadlock("w waits for {x}s held by r2, r2 waits for {x}z held by w");
         assert_eq!(server.call("LOCK.ACQUIRE {x}s w 600000 BLOCK 0"), cycle);
@@ -370,7 +373,8 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// The search caches which readers are waiting. The cache must not hide later changes.
+    /// Deadlock detection notices when a reader starts to wait, or gains or releases a share. It caches which readers
+    /// are waiting, and that cache must not go stale.
     fn a_reader_that_begins_to_wait_or_to_share_is_in_the_next_cycle(flavour) {
         let server = Server::start(flavour);
         let queue = |lock: &str, owner: &str, mode: &str| {
@@ -399,7 +403,8 @@ on_every_server! {
         assert!(ask_as_a());
     }
 
-    /// Two readers that upgrade would wait for each other, so even the first upgrade is refused.
+    /// A reader that asks to wait for exclusive access to its own lock gets `DEADLOCK`. Two readers that upgrade would
+    /// wait for each other, so even the first upgrade is refused.
     fn a_share_that_waits_to_be_the_only_one_is_a_deadlock(flavour) {
         let server = Server::start(flavour);
         for owner in ["r1", "r2"] {
@@ -421,7 +426,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// An expired share blocks nobody, even while other shares keep the key alive.
+    /// An expired share is not part of a deadlock cycle, even while other shares keep the key alive.
     fn a_share_that_has_expired_is_in_no_cycle(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE {x}z w 600000");
@@ -455,7 +460,8 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// Any holder may free a permit, so deadlock detection does not follow `LIMIT` requests.
+    /// Waiting for a permit (`LIMIT`) is not a deadlock when one holder waits for the requester, because any other
+    /// holder may free a permit.
     fn who_wants_a_permit_waits_without_a_search(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE {x}z a 600000");
@@ -529,7 +535,8 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// The search takes linear, not quadratic, time in the length of the queue.
+    /// Deadlock detection finds a cycle through a queue of 300 multi-key requests. The search should take linear, not
+    /// quadratic, time in the length of the queue.
     fn a_long_queue_for_several_locks_is_gone_through_once(flavour) {
         const OWNERS: usize = 300;
         let server = Server::start(flavour);
@@ -583,7 +590,7 @@ on_every_server! {
         assert!(client.call("LOCK.RACQUIRE z d 600000 BLOCK 0").as_int() > 0);
         assert!(client.call("LOCK.RACQUIRE z d 600000 BLOCK 0").as_int() > 0);
         assert_eq!(server.call("DEL z"), 1);
-        // Lowering a limit removes no waiter, and raising it admits new ones.
+        // Lowering a waiter limit does not remove existing waiters, and raising it admits new ones.
         assert_eq!(server.call("CONFIG SET lock.max-waiters 1"), "OK");
         assert_eq!(server.call("CONFIG SET lock.max-waiters-per-key 1"), "OK");
         assert_eq!(server.call("LOCK.QUEUE x").items().len(), 2);

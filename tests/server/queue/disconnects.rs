@@ -1,4 +1,5 @@
-//! However a waiter leaves the queue, it keeps no lock and leaks no state.
+//! Waiters that time out, are unblocked or disconnect, and servers that are demoted or unload the module while clients
+//! wait. A departed waiter must not block the queue or leak memory.
 
 use std::time::Duration;
 
@@ -55,7 +56,7 @@ fn release_and_kill(server: &Server, id: i64) {
     assert_eq!(replies, [Reply::Int(1), Reply::Int(1)]);
 }
 
-/// Releases `k` and makes sure that nothing of it is left.
+/// Releases `k`, and asserts that no keys or waiters remain.
 fn release_last(server: &Server, owner: &str) {
     assert_eq!(server.call(("LOCK.RELEASE", "k", owner)), 1);
     assert_eq!(server.dbsize(), 0);
@@ -106,7 +107,8 @@ fn waits(server: &Server, width: u64, rounds: i32) {
 }
 
 on_every_server! {
-    /// `redisson#2883`, `redisson#5019`, `redisson#2278`: a dead waiter blocked the queue.
+    /// The first, middle or last waiter can leave, and the others are still granted in order. In `redisson#2883`,
+    /// `redisson#5019` and `redisson#2278`, a dead waiter blocked the queue.
     fn a_waiter_may_leave_from_any_place(flavour) {
         const OWNERS: [&str; 3] = ["b", "c", "d"];
         let server = Server::start(flavour);
@@ -148,7 +150,8 @@ on_every_server! {
         let mut kept = Vec::new();
         for round in 0..400 {
             let mut client = server.raw();
-            // Use a 1 ms lease, since a delivered grant outlives its connection.
+            // Use a 1 ms lease: once the reply to a grant has been sent, closing the connection does not release the
+            // lock.
             client.send(("LOCK.ACQUIRE", "k", round, 1, "BLOCK", 0));
             match round % 5 {
                 0 => kept.push(client),
@@ -233,7 +236,8 @@ on_every_server! {
         }
     }
 
-    /// `RESET` clears only connection state. The lock belongs to the owner, so it stays held.
+    /// A `RESET` sent behind a blocked request runs after the grant, and the lock stays held. `RESET` clears only
+    /// connection state, whereas the lock belongs to the owner.
     fn a_reset_waits_for_its_turn_and_leaves_the_grant(flavour) {
         let server = Server::start(flavour);
         take(&server);
@@ -254,7 +258,7 @@ on_every_server! {
         third.send(("LOCK.ACQUIRE", "l", "b", LONG, "BLOCK", 0));
         server.wait_for_blocked(3);
         let keys = server.snapshot();
-        // Nothing listens on this port.
+        // Demote the server to a replica. Nothing listens on port 1, so no sync replaces the keys.
         assert_eq!(server.call("REPLICAOF 127.0.0.1 1"), "OK");
         for mut client in [first, second, third] {
             assert_eq!(client.read().error_code(), Some("UNBLOCKED"));
@@ -269,7 +273,8 @@ on_every_server! {
         unload(&server);
     }
 
-    /// A replica's keys must match its primary's, so it does not even undo a grant that it could not deliver.
+    /// If the server becomes a replica between a grant and its reply, the waiter gets `UNBLOCKED` but the grant is not
+    /// undone. A replica must not write, since its keys have to match its primary's.
     fn a_grant_just_before_the_server_becomes_a_replica_stays_as_it_is(flavour) needs(replicaof) {
         let server = Server::start(flavour);
         take(&server);
@@ -284,7 +289,8 @@ on_every_server! {
         assert_eq!(server.call("GET k"), replies[1]);
     }
 
-    /// A replica also leaves an undelivered grant in place if undoing it was deferred by `CLIENT PAUSE`.
+    /// A waiter is killed before it gets its grant, and `CLIENT PAUSE` delays undoing that grant. If the server becomes
+    /// a replica meanwhile, it leaves the key unchanged.
     fn a_hold_that_is_to_be_given_back_stays_when_the_server_becomes_a_replica(flavour) needs(replicaof) {
         let server = Server::start(flavour);
         take(&server);
@@ -296,7 +302,7 @@ on_every_server! {
         server.raw().pipeline(["MULTI", "LOCK.RELEASE k a", &kill, pause, "EXEC"]);
         client.wait_until_closed();
         let record = server.call("GET k");
-        // Nothing listens on this port.
+        // Demote the server to a replica. Nothing listens on port 1, so no sync replaces the keys.
         assert_eq!(server.call("REPLICAOF 127.0.0.1 1"), "OK");
         assert_eq!(server.call("CLIENT UNPAUSE"), "OK");
         unload(&server);
@@ -342,7 +348,8 @@ on_every_server! {
         nobody_waits(&server);
     }
 
-    /// `redisson#6510`, `redisson#4620`: state left behind by locks filled the memory.
+    /// Memory use returns to its earlier level after thousands of waits. In `redisson#6510` and `redisson#4620`, state
+    /// left behind by locks filled the memory.
     fn memory_is_back_when_thousands_have_waited(flavour) needs(exact_memory) {
         let server = Server::build(flavour).without_follower().config("slowlog-log-slower-than", "-1").start();
         waits(&server, 4, 2);

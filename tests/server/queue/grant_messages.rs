@@ -1,5 +1,5 @@
-//! `NOTIFY` channels that end in `+grant`. Their messages carry the grant, and a request whose connection has closed is
-//! skipped.
+//! `QUEUE` requests whose `NOTIFY` channel ends in `+grant`. The published message carries the token and the lease,
+//! which saves the client a round trip. Such a request is dropped if its connection closes and it is not repeated.
 
 use std::fs;
 
@@ -51,7 +51,8 @@ on_every_server! {
             let end = server.call("PEXPIRETIME k").as_int();
             assert!(span >= ttl && first + span * 99 / 100 - 3 <= end, "{owner}: {span}");
             assert!(end <= token / 1_000 + ttl, "{owner}");
-            // Unlike other grants to a kept place, an announced lease is not shortened by the first retry.
+            // Repeating a granted `QUEUE` request normally sets the lease to its ttl. Here it must not shorten the
+            // lease, because the message has already promised it to the client.
             assert_eq!(server.call(request(owner, 1_000) + mode), token);
             assert_eq!(server.call("PEXPIRETIME k"), end);
             assert_eq!(server.call(format!("LOCK.RELEASE k {owner} TOKEN {token}")), 1);
@@ -92,7 +93,8 @@ on_every_server! {
         let mut inbox = subscribe(&server);
         take(&server);
         assert_eq!(server.call(request("b", 30_000)), 0);
-        // The file is written after the whole pipeline, so a grant published too early would precede the marker.
+        // The append-only file is written after the whole pipeline. A grant that was published before that write would
+        // arrive ahead of `marker`.
         server.raw().pipeline(["LOCK.RELEASE k a", "PUBLISH inbox+grant marker"]);
         assert_eq!(message(&mut inbox), "marker");
         let (token, _) = grant(&mut inbox, "b");

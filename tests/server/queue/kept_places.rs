@@ -1,4 +1,5 @@
-//! Kept places, which stay in the queue without a blocked client: `QUEUE`, alone or with `NOTIFY` and `BLOCK`.
+//! Requests with `QUEUE`, alone or with `NOTIFY` and `BLOCK`. Such a request keeps its place in the lock's queue even
+//! when no connection is blocked on it.
 
 use testkit::waiters::{LONG, nobody_waits, queue, take, waiter};
 use testkit::{Raw, Reply, Server, on_every_server, wait_until};
@@ -40,7 +41,8 @@ on_every_server! {
         nobody_waits(&server);
     }
 
-    /// Between two polls, the request has no blocked connection.
+    /// A client that polls with `BLOCK` and `QUEUE` keeps its queue position between polls, although no connection is
+    /// blocked then.
     fn who_polls_keeps_the_place_between_two_questions(flavour) {
         let server = Server::start(flavour);
         take(&server);
@@ -66,7 +68,7 @@ on_every_server! {
         leave_in_queue(&server, "next");
         wait_until("the place to end", || queue(&server) == ["next"]);
         assert_eq!(server.info_number("lock", "lock_kept_places"), 1);
-        // A request whose place has expired rejoins at the end.
+        // If a request is repeated after its `QUEUE` time has run out, it rejoins at the end of the queue.
         leave_in_queue(&server, "gone");
         assert_eq!(queue(&server), ["next", "gone"]);
     }
@@ -77,7 +79,7 @@ on_every_server! {
         leave_in_queue(&server, "b");
         assert!(server.call(question("b", "QUEUE 0")).is_nil());
         nobody_waits(&server);
-        // A request that arrives after its withdrawal gets neither lock nor place, even if it was never queued.
+        // After a withdrawal with `QUEUE 0`, the same `REQID` gets `ENDED`. That includes `c`, which was never queued.
         assert!(server.call(question("c", "QUEUE 0")).is_nil());
         for owner in ["b", "c"] {
             for options in ["", "QUEUE 60000", "BLOCK 0"] {

@@ -10,7 +10,7 @@ use testkit::sharing::{
 use testkit::waiters::{LONG, clear, clock_of, nobody_waits, queue, unload, with_time_enough};
 use testkit::{Raw, Reply, Server, deadline, on_every_server, wait_until};
 
-/// A client that waits for `k` as `owner`, in a mode, for as long as it takes.
+/// Opens a connection that waits for `k` as `owner` without a timeout. `mode` has further options, such as `SHARED`.
 fn waiter(server: &Server, owner: &str, mode: &str) -> Raw {
     let mut client = server.raw();
     wait_in(server, &mut client, owner, mode);
@@ -32,7 +32,8 @@ fn granted(server: &Server, client: &mut Raw, owner: &str) -> i64 {
     assert_eq!(own, Some(&-token), "{owner}, {members:?}");
     // The lease counts from the grant and not from the request.
     let began = members[format!("o:{owner}").as_bytes()] - LONG;
-    // Shares that are granted in one step get consecutive tokens, which may cross a millisecond.
+    // A token is the time of the grant in microseconds. Shares granted together get consecutive tokens, so this token
+    // may fall in the millisecond after the lease began.
     let earliest = token - i64::try_from(members.len()).unwrap();
     assert!(
         [earliest / 1_000, token / 1_000].contains(&began),
@@ -54,7 +55,7 @@ fn nothing_is_left(server: &Server) {
     unload(server);
 }
 
-/// How many watches there are.
+/// The number of active `WATCHDOG` registrations (watches), from `INFO lock`.
 fn watchdogs(server: &Server) -> u64 {
     server.info_number("lock", "lock_watchdogs")
 }
@@ -209,7 +210,8 @@ on_every_server! {
         nothing_is_left(&server);
     }
 
-    /// redisson#2045, redisson#2444
+    /// A waiter gets a permit however it is freed: by a release, an expiry or the removal of the key (redisson#2045,
+    /// redisson#2444).
     fn a_permit_is_handed_over_whatever_frees_it(flavour) {
         let server = Server::start(flavour);
         for (way, commands, freed) in [
@@ -231,8 +233,8 @@ on_every_server! {
             let tokens = [share(&server, "a"), share(&server, "b")];
             let mut waiting =
                 ["c", "d", "e"].map(|owner| (owner, waiter(&server, owner, "LIMIT 2")));
-            // On Valkey 8.1 a MOVE leaves the connection in the other database when a module
-            // listens to events (valkey#4024).
+            // Use a new connection: on Valkey 8.1, `MOVE` leaves the connection in the target database when a module
+            // subscribes to keyspace events (valkey#4024).
             assert!(server.raw().call(commands) != 0, "{way}");
             for (owner, client) in waiting.iter_mut().take(freed) {
                 assert!(granted(&server, client, owner) > tokens[1], "{way}");
@@ -302,7 +304,7 @@ on_every_server! {
         nothing_is_left(&server);
     }
 
-    /// After `PERSIST` the key has no TTL, but each share keeps its deadline.
+    /// Shares still expire at their own deadlines, and waiters are granted, after `PERSIST` has removed the key's TTL.
     fn shares_expire_in_a_key_that_was_made_to_persist(flavour) {
         let server = Server::start(flavour);
         // 20 ms, or more on slow servers, so that `PERSIST` runs before the shares expire.
@@ -384,7 +386,8 @@ on_every_server! {
         nothing_is_left(&server);
     }
 
-    /// Requests with different ids are not duplicates, so the second waits until the first share is released.
+    /// Two shared requests of one owner with different `REQID`s are not duplicates. An owner can hold only one share,
+    /// so the second request waits until the first share is released.
     fn two_requests_of_one_owner_have_one_share_after_the_other(flavour) {
         let server = Server::start(flavour);
         server.call(("LOCK.ACQUIRE", "k", "x", LONG));
@@ -432,7 +435,8 @@ on_every_server! {
         nothing_is_left(&server);
     }
 
-    /// A share is undone only if none of the duplicate requests received the grant.
+    /// Two connections wait with the same `REQID` and are granted one share. It is undone only if both are killed
+    /// before they get the reply.
     fn a_share_of_two_copies_goes_back_when_both_are_gone(flavour) {
         let server = Server::start(flavour);
         for both in [false, true] {
@@ -459,7 +463,7 @@ on_every_server! {
         nothing_is_left(&server);
     }
 
-    /// Undoing an undelivered share does not affect the other holders.
+    /// If a waiter is killed before it gets its reply, its share is undone and the other holders keep theirs.
     fn an_unclaimed_share_leaves_those_of_others(flavour) {
         let server = Server::start(flavour);
         share(&server, "a");
@@ -541,7 +545,8 @@ on_every_server! {
         nothing_is_left(&server);
     }
 
-    /// redisson#1966 for readers: each share has a watch of its own.
+    /// The watchdog renews each share separately, until that share is released or its connection closes (redisson#1966,
+    /// applied to readers).
     fn each_watched_share_is_renewed_until_its_own_end(flavour) {
         const TTL: i64 = 1_000;
         let server = Server::start(flavour);
@@ -631,7 +636,7 @@ on_every_server! {
         let waiting = [("w", ""), ("b", "SHARED"), ("c", "LIMIT 2")];
         let clients = waiting.map(|(owner, mode)| waiter(&server, owner, mode));
         let stored = server.snapshot();
-        // Nothing listens on this port.
+        // Demote the server to a replica. Nothing listens on port 1, so no sync replaces the keys.
         assert_eq!(server.call("REPLICAOF 127.0.0.1 1"), "OK");
         for mut client in clients {
             assert_eq!(client.read().error_code(), Some("UNBLOCKED"));

@@ -64,7 +64,7 @@ enum End {
     WrongType,
 }
 
-/// The length of the leases in `PX 20` and the like, in milliseconds.
+/// The length in milliseconds of the short leases in this file, which the commands spell out as in `PX 20`.
 const BRIEF: i64 = 20;
 
 /// Changes that free the lock. Commands separated by semicolons run atomically. See [`prepare`] for the initial keys.
@@ -111,7 +111,7 @@ const SHORTER_LEASES: [&str; 12] = [
     "PERSIST k;PEXPIRE k 20",
 ];
 
-/// Changes after which the lock is held, by whomever, for longer than any test takes.
+/// Changes after which the same or another owner holds the lock for longer than any test runs.
 const OTHER_HOLDS: [&str; 19] = [
     "PEXPIRE k 20;PERSIST k",
     "PEXPIRE k 20;PEXPIRE k 100000",
@@ -174,9 +174,11 @@ fn prepare(server: &Server, ttl: i64) {
     assert!(server.call(("LOCK.ACQUIRE", "k", "a", ttl)).as_int() > 0);
 }
 
-/// Parses a table row into commands, filling in `{dump}`, and `{brief}` relative to `now`.
+/// Splits `line` into commands at semicolons. `{dump}` becomes a `DUMP` payload, and `{brief}` a deadline just over
+/// [`BRIEF`] ms after `now`.
 fn commands(server: &Server, line: &str, now: i64) -> Vec<Words> {
-    // A command that arrives in the millisecond of its deadline deletes the key, one millisecond before it would expire.
+    // Add 1 ms. A command that sets a deadline equal to the current millisecond deletes the key at once, whereas a key
+    // normally lives through that millisecond.
     let line = line.replace("{brief}", &(now + BRIEF + 1).to_string());
     let mut commands: Vec<Words> = line.split(';').map(ToWords::to_words).collect();
     for word in commands.iter_mut().flat_map(|command| &mut command.0) {
@@ -200,7 +202,7 @@ fn check_changes(flavour: Flavour, changes: &[&str], end: End) {
         .filter(|change| server.has_databases_for(change))
     {
         for form in Form::ALL {
-            // Several pipelined commands would not be atomic.
+            // Skip changes of several commands in the plain form, because a pipeline does not run them atomically.
             if form == Form::Plain && change.contains(';') {
                 continue;
             }
@@ -298,13 +300,14 @@ fn pause_after(server: &Server, commands: &str, pause: &str) {
 }
 
 on_every_server! {
-    /// `redisson#763`, `redisson#5761`, `redisson#4744`, `python-redis-lock#71`: a waiter missed that the lock became
-    /// free. `python-redis-lock#58`: a new request overtook a waiter.
+    /// A waiter is granted after each change in [`RELEASES`]. In `redisson#763`, `redisson#5761`, `redisson#4744` and
+    /// `python-redis-lock#71`, a waiter missed that the lock became free. In `python-redis-lock#58`, a new request
+    /// overtook a waiter.
     fn a_waiter_is_granted_when_the_lock_is_free(flavour) {
         check_changes(flavour, &RELEASES, End::Granted);
     }
 
-    /// `redisson#3891`: a waiter was not woken when the lease expired.
+    /// A waiter is granted when a shortened lease expires. In `redisson#3891`, a waiter was not woken by the expiry.
     fn a_waiter_is_granted_when_a_shorter_lease_expires(flavour) {
         check_changes(flavour, &SHORTER_LEASES, End::GrantedAtLapse);
     }
@@ -329,7 +332,8 @@ on_every_server! {
                 let step = [change, "LOCK.QUEUE k"].map(ToWords::to_words);
                 let replies = Form::Transaction.run(&mut server.raw(), &step);
                 let what = format!("{change}: {replies:?}");
-                // The attempt counts only if `a` still held the lock and the waiter is still queued.
+                // On a slow machine the lease may have expired before the change, and the case is then retried with a
+                // longer ttl. Check that `a` still held the lock and that the waiter is still queued.
                 let came_upon_it = match &replies[0] {
                     Reply::Int(number) => *number > 0,
                     reply => !reply.is_nil(),
@@ -344,7 +348,8 @@ on_every_server! {
         }
     }
 
-    /// `redisson#3891`: nobody ever releases the lock.
+    /// Each waiter is granted when the previous lease expires, although nobody ever releases the lock
+    /// (`redisson#3891`).
     fn a_queue_moves_on_by_itself_when_every_lease_expires(flavour) {
         let server = Server::start(flavour);
         assert_eq!(server.call("DEBUG SET-ACTIVE-EXPIRE 0"), "OK");
@@ -360,14 +365,16 @@ on_every_server! {
         for client in &mut clients {
             let token = client.read().as_int();
             assert!(token > earlier + BRIEF * 1_000, "{token} is not after {earlier}");
-            // A lease begins in the millisecond of its token.
+            // The token is the time of the grant in microseconds, and the lease starts at that time rounded down to a
+            // millisecond.
             earlier = token - token % 1_000;
         }
         assert_eq!(server.info_number("lock", "lock_expiries_with_waiters"), 4);
         nobody_waits(&server);
     }
 
-    /// The lock is never free between two holders, even as seen from a replica.
+    /// A release with a waiter is replicated as a single `SET` for the next holder, so not even a replica sees the lock
+    /// free in between.
     fn a_release_is_the_next_grant(flavour) {
         let server = Server::start(flavour);
         take(&server);
@@ -438,7 +445,7 @@ on_every_server! {
         server.raw().pipeline(["RPUSH k v", "SAVE", "DEL k"]);
         take(&server);
         let mut client = waiter(&server, "b");
-        // `MERGE` crashes servers that notify the module of each overwritten key.
+        // Avoid `DEBUG RELOAD MERGE` on servers where the module subscribes to key overwrites, because it crashes them.
         let way = if flavour.misleads_clients() { "NOSAVE" } else { "MERGE NOFLUSH NOSAVE" };
         assert_eq!(server.call(format!("DEBUG RELOAD {way}")), "OK");
         assert_eq!(client.read().error_code(), Some("WRONGTYPE"));
@@ -456,8 +463,9 @@ on_every_server! {
         assert_eq!(target.snapshot().get(0, "k").unwrap().value, record.get(0, "k").unwrap().value);
     }
 
-    /// A write during `CLIENT PAUSE` would abort the server. Expiry is paused too, so an expired key looks free but
-    /// still exists. A primary with too few replicas may have been replaced by another that grants the lock.
+    /// Waiters are not granted while writes are paused or refused, but are granted afterwards. A write during
+    /// `CLIENT PAUSE` would abort the server. Expiry is paused too, so an expired key looks free but still exists. A
+    /// primary with too few replicas may have been replaced by another that grants the lock.
     fn nothing_is_granted_while_the_server_writes_nothing(flavour) {
         for ((what, commands), (halt, go_on)) in ENDS.into_iter().flat_map(|end| HALTS.map(|halt| (end, halt))) {
             let server = Server::build(flavour).aof().start();
@@ -483,7 +491,8 @@ on_every_server! {
         }
     }
 
-    /// `CLIENT PAUSE ALL` also blocks `CLIENT UNPAUSE`, so the pause has to time out.
+    /// A lock that becomes free during `CLIENT PAUSE ALL` goes to the waiter after the pause. That mode also blocks
+    /// `CLIENT UNPAUSE`, so the pause has to time out.
     fn nothing_is_granted_while_all_is_paused(flavour) {
         for (what, commands) in ENDS {
             let server = Server::build(flavour).aof().start();
@@ -498,7 +507,8 @@ on_every_server! {
         }
     }
 
-    /// During shutdown, a server pauses writes while it waits for its replicas to catch up.
+    /// The server exits cleanly if a lock with a waiter expires during shutdown. Writes are paused while it waits for
+    /// its replicas to catch up, so a grant would abort it.
     fn a_lease_may_expire_while_the_server_shuts_down(flavour) {
         let server = Server::build(flavour).config("shutdown-timeout", "1").start();
         // This fake replica never acknowledges, which delays the shutdown.
@@ -515,8 +525,9 @@ on_every_server! {
         drop(stream);
     }
 
-    /// Servers send a keyspace event while the command still uses the value that it wrote. If the module read the key
-    /// then, the server could reallocate that value. The stored and logged values must match the client's.
+    /// A native write to a key with waiters stores the right value, in memory and in the append-only file. Servers send
+    /// the keyspace event while the command still uses that value. If the module read the key then, the server could
+    /// reallocate the value.
     fn a_command_that_changes_a_contended_key_keeps_its_value(flavour) {
         for change in [
             "SET k value",
@@ -545,8 +556,8 @@ on_every_server! {
         }
     }
 
-    /// If the module has missed that a lease was shortened, it gets the `expired` event in the middle of its own
-    /// command.
+    /// The waiter is granted when a lock command is the first to find the key expired. If the module has missed that a
+    /// lease was shortened, it gets the `expired` event in the middle of its own command.
     fn a_waiter_is_granted_when_a_command_finds_that_the_lease_has_expired(flavour) {
         for look in ["LOCK.INFO k", "LOCK.RELEASE k a", "LOCK.ACQUIRE k c 100000", "LOCK.ACQUIRE {k}j d 9 BLOCK 1"] {
             let server = Server::start(flavour);
@@ -582,8 +593,9 @@ on_every_server! {
         assert_eq!(server.info_number("lock", "lock_expiries_with_waiters"), 0);
     }
 
-    /// valkey#4024: when a module subscribed to keyspace events, `MOVE` and `COPY` left the client in the target
-    /// database, and its writes were replicated there.
+    /// `MOVE` and `COPY` do not change a client's selected database while a lock has waiters. In valkey#4024, they left
+    /// the client in the target database if a module subscribed to keyspace events, and its writes were replicated
+    /// there.
     fn others_may_move_keys_while_somebody_waits(flavour) needs(databases, replicaof) {
         let server = Server::start(flavour);
         let replica = Server::build(flavour).replica_of(&server).start();
@@ -634,7 +646,7 @@ on_every_server! {
         assert!(client.read().as_int() > 0);
     }
 
-    /// A timer that was deferred by a pause does not prevent unloading afterwards.
+    /// The module can be unloaded after a grant that `CLIENT PAUSE` delayed, which shows that no timer is left pending.
     fn no_alarm_is_left_of_a_pause(flavour) {
         let server = Server::build(flavour).aof().start();
         assert!(server.call("LOCK.ACQUIRE k a 100000").as_int() > 0);

@@ -12,7 +12,8 @@ const HOUR_MS: i64 = 3_600_000;
 on_servers! {
     [redis_7_0, redis_8_8]
 
-    /// The slow coordinator gets its replies later than the longest time that a round waits.
+    /// A waiter on a slow coordinator does not block the waiter behind it, which uses a healthy one. The slow
+    /// coordinator's round trip of 2.4 s is longer than it ever waits for votes.
     fn a_slow_coordinator_keeps_the_lock_from_nobody(flavour) needs(plaintext) {
         let nodes = [(); 3].map(|()| node(flavour));
         let relays = nodes.each_ref().map(|node| Relay::to(node.port()));
@@ -44,7 +45,8 @@ on_servers! {
         token(&first.read());
     }
 
-    /// The distant coordinator gets its replies within the timeout, but after the requested lease has ended.
+    /// A waiter whose ttl (150 ms) is shorter than its coordinator's round trip (200 ms) can never get a valid lease.
+    /// It must not block the next waiter.
     fn a_waiter_that_cannot_use_its_turn_passes_it_on(flavour) needs(plaintext) {
         let nodes = [(); 3].map(|()| node(flavour));
         let relays = nodes.each_ref().map(|node| Relay::to(node.port()));
@@ -71,7 +73,7 @@ on_servers! {
             clock.set_ahead(hours * HOUR_MS);
             let before = unix_micros();
             let token = take(&host, "o");
-            // The clock estimate can be off by the round trip to the nodes.
+            // Allow a wide margin, since the coordinator's estimate of the nodes' clocks can be off by a round trip.
             assert!((token - before).abs() < 60_000_000, "{hours}: {token} at {before}");
             wait_held(&nodes, "o", token);
             assert_eq!(host.call("LOCK.QRELEASE k o"), 1);
@@ -80,12 +82,13 @@ on_servers! {
         wait_until("the log", || host.log().contains("agrees with the nodes again"));
     }
 
-    /// Runs without TLS, since a node's certificate is not valid by this clock.
+    /// The first request succeeds on a coordinator whose clock is two days ahead, because the coordinator first waits
+    /// for the nodes to report their time. The test runs without TLS, since the node's certificate would look expired.
     fn the_first_request_waits_for_the_clocks_of_the_nodes(flavour) needs(plaintext) {
         let node = node(flavour);
         let clock = SetClock::new();
         clock.set_ahead(48 * HOUR_MS);
-        // Retry, since under load the nodes may report their clocks later than the coordinator waits.
+        // Retry with a new coordinator, since under load it may stop waiting before the node has reported its time.
         wait_until("a grant", || {
             let host = Server::build(flavour).coordinator_only().clock(&clock).start();
             set(&host, "quorum.node-timeout", "60000");

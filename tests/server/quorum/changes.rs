@@ -39,7 +39,8 @@ fn coordinator_with_tls(flavour: Flavour, nodes: &str, dir: &TempDir, name: &str
 }
 
 on_every_server! {
-    /// The lock ends up free on the removed nodes and held on the current ones. Waiters must use the current list.
+    /// Waiters switch to the new list when `quorum.nodes` changes, and keep their order. The lock ends up free on the
+    /// removed nodes, so a waiter that still used the old list would wrongly be granted.
     fn waiters_follow_the_nodes_and_keep_their_order(flavour) {
         let nodes = [(); 5].map(|()| node(flavour));
         let [holders, waiters] = [(); 2].map(|()| {
@@ -116,7 +117,8 @@ on_every_server! {
 on_servers! {
     [redis_8_8, valkey_9_1]
 
-    /// Report: etcd#15740.
+    /// The coordinator reads its TLS files for each new connection, so a replaced certificate takes effect without a
+    /// restart (etcd#15740).
     fn files_of_tls_are_read_for_each_connection(flavour) needs(tls, plaintext) {
         let dir = tempfile::tempdir().unwrap();
         let (_node, port) = node_with_tls(flavour, &dir);
@@ -137,7 +139,8 @@ on_servers! {
         wait_until("a grant", || ask(&host, "o").error_code().is_none());
     }
 
-    /// Models the default timeout with a 60 ms round trip, both scaled by five to tolerate load.
+    /// Connecting succeeds even if the TLS handshake and login together exceed `quorum.node-timeout`. The test models
+    /// the default timeout with a 60 ms round trip, both multiplied by five to tolerate load.
     fn logging_in_may_take_longer_than_one_answer(flavour) needs(tls, plaintext) {
         let dir = tempfile::tempdir().unwrap();
         let (_node, port) = node_with_tls(flavour, &dir);
@@ -152,9 +155,10 @@ on_servers! {
 on_servers! {
     [redis_8_8]
 
-    /// Redis only: on Valkey, the test cannot replace the resolver that a module uses.
+    /// The coordinator follows a node's DNS name to a new address, and keeps the old address while lookups fail
+    /// (redisson#1178).
     ///
-    /// Report: redisson#1178.
+    /// Redis only: on Valkey, the test cannot replace the resolver that a module uses.
     fn a_name_that_moves_is_followed_and_one_that_fails_is_kept(flavour) needs(plaintext, fake_resolver) {
         let (old, new) = (node(flavour), node(flavour));
         let before = Relay::to(old.port());
@@ -177,8 +181,8 @@ on_servers! {
         assert_eq!(held(&new, "p"), Some(second));
     }
 
-    /// A listener that never accepts simulates two faults: no reply to the login, and dropped packets once its backlog
-    /// is full.
+    /// If a node's name has two addresses and the first does not respond, the coordinator tries the second. A listener
+    /// that never accepts simulates two faults: no reply to the login, and dropped packets once its backlog is full.
     fn the_second_address_of_a_name_is_tried_if_the_first_is_silent(flavour) needs(plaintext, fake_resolver) {
         for drops_packets in [false, true] {
             let node = node(flavour);
@@ -195,7 +199,8 @@ on_servers! {
         }
     }
 
-    /// After a DNS lookup, the resolver thread keeps the library mapped despite `MODULE UNLOAD`.
+    /// Loading a replaced module file under the same path is refused, because the old code would run. After a DNS
+    /// lookup, the resolver thread keeps the library mapped despite `MODULE UNLOAD`.
     fn a_replaced_file_is_refused_while_the_old_code_is_in_memory(flavour) needs(plaintext, fake_resolver) {
         let node = node(flavour);
         let host = Server::build(flavour).without_coordinator().start();

@@ -5,10 +5,9 @@ use testkit::waiters::LONG;
 use testkit::{Quorum, Server, SetClock, on_every_server, unix_micros, wait_until};
 
 on_every_server! {
-    /// Two of three nodes vote for a client, and the message to the third is lost. One voter's clock then jumps past
-    /// the lease, so its key expires. It must not form a majority with the third node for another client.
-    ///
-    /// Report: redis-doc#2106.
+    /// A clock jump on one node does not give the lock a second holder (redis-doc#2106). Two of three nodes vote for a
+    /// client. One voter's clock then jumps past the lease, so its key expires. That voter must not form a majority
+    /// with the third node for another client.
     fn a_clock_that_jumps_lets_nobody_in(flavour) {
         let clock = SetClock::new();
         let node = || Server::build(flavour).aof();
@@ -30,7 +29,7 @@ on_every_server! {
         assert!(take(&quorum[2], "x") > token);
     }
 
-    /// All nodes have voted. After the clock jump, a renewal succeeds and restores the key on the affected node.
+    /// If a clock jump expires the key on one of three nodes, a renewal still succeeds and restores the key there.
     fn a_lock_outlasts_a_clock_that_jumps(flavour) {
         let clock = SetClock::new();
         let node = || Server::build(flavour).aof();

@@ -8,8 +8,7 @@ use testkit::{
     on_servers, wait_for, wait_until,
 };
 
-/// How long to wait for nodes that are known to be gone, in milliseconds: 200, or more where servers run
-/// slowly.
+/// A short `quorum.node-timeout` for tests with unresponsive nodes: 200 ms, or more where servers run slowly.
 fn short() -> String {
     (deadline().as_millis() / 50).to_string()
 }
@@ -124,7 +123,8 @@ on_every_server! {
         quorum.kill_last();
         no_quorum(&ask(&quorum[0], "o"));
         wait_free(&quorum);
-        // Half of the nodes are enough to show that no majority has the lock.
+        // The remaining half of the nodes do not have the lock, so no majority can have it. The reply is therefore -1
+        // rather than `NOQUORUM`.
         assert_eq!(in_time(|| quorum[1].call(("LOCK.QRENEW", "k", "o", LONG))), -1);
         assert_eq!(in_time(|| quorum[1].call("LOCK.QRELEASE k o")), -1);
         wait_until("the lock to be free for all who are asked", || {
@@ -143,7 +143,8 @@ on_every_server! {
         // attempt has failed.
         assert_eq!(*quorum[1].call("LOCK.QINFO k").field("voting"), 2);
         wait_free(&quorum);
-        // Both remaining nodes must vote now. The third then returns with a stale hold.
+        // The next grant needs the votes of both remaining nodes. The third node then restarts, and still stores the
+        // released lock of `o`.
         let second = take(&quorum[0], "p");
         assert!(second > first);
         quorum.rejoin(gone.start(), &addresses);
@@ -174,7 +175,7 @@ on_every_server! {
 
     fn a_node_that_granted_another_token_is_told_the_one_that_counts(flavour) {
         let quorum = Quorum::start(flavour, 3);
-        // This node has seen a higher token than the others will see for a while.
+        // Give the third node a token 9 s in the future, so that it votes with higher tokens than the other two.
         let ahead = testkit::unix_micros() + 9_000_000;
         assert_eq!(quorum[2].call(("LOCK.NODE", "VOTE", "k", "o", LONG, ahead, 7)), ahead);
         assert_eq!(quorum[2].call("LOCK.NODE UNVOTE k o 7"), 1);
@@ -186,7 +187,7 @@ on_every_server! {
         wait_held(&quorum, "o", low);
         assert_eq!(quorum[1].call("LOCK.QRELEASE k o"), 1);
         wait_free(&quorum);
-        // If that node is part of the majority, all nodes settle on its higher token.
+        // With the second node paused, the majority includes the third node, so all nodes adopt its higher token.
         let slow = pause(&quorum[1..2]);
         let high = take(&quorum[0], "o");
         assert!(high > ahead);
@@ -194,7 +195,8 @@ on_every_server! {
         wait_held(&quorum, "o", high);
     }
 
-    /// `VOTE`, `SETTLE` and the release can reach a node in any order.
+    /// A released lock does not remain on a node that was suspended during both the acquire and the release. The
+    /// messages of the two operations can reach that node in any order.
     fn a_release_leaves_nothing_on_a_node_that_was_slow(flavour) {
         for has_token in [true, false] {
             assert!(release_past_a_slow_node(flavour, "60000", has_token));
@@ -231,7 +233,8 @@ on_every_server! {
     fn a_slow_majority_has_no_say_when_the_ttl_is_over(flavour) {
         let quorum = Quorum::start(flavour, 5);
         let slow = pause(&quorum[..3]);
-        // The node timeout is a minute, but the round ends when the 100 ms lease does.
+        // The node timeout is a minute, but the coordinator stops waiting for votes once the requested 100 ms lease is
+        // over.
         no_quorum(&quorum[3].call("LOCK.QACQUIRE k o 100"));
         wait_free(&quorum[3..]);
         no_quorum(&quorum[4].call("LOCK.QRENEW k o 100"));
@@ -293,7 +296,7 @@ on_every_server! {
         wait_held(&quorum, first.0, first.1);
 
         assert_eq!(quorum[2].call("LOCK.QRELEASE k released"), 1);
-        // This leaves the share on only one node, which is not a majority.
+        // After this local release, the share of `evicted` remains on only one node, which is not a majority.
         assert_eq!(quorum[0].call("LOCK.RELEASE k evicted"), 1);
         assert_eq!([renew(released), renew(evicted)], [-1, -1]);
 
@@ -594,7 +597,8 @@ on_every_server! {
 on_servers! {
     [redis_7_0, redis_7_2, redis_7_4, redis_8_0, redis_8_2, redis_8_8, redis_8_10]
 
-    /// DNS lookups can block for 40 seconds. They run on background threads and must not delay the server.
+    /// The server keeps responding while DNS lookups of its nodes hang. A lookup can block for 40 seconds, so it runs
+    /// on a background thread.
     ///
     /// Redis only: on Valkey, the test cannot replace the resolver that a module uses.
     fn name_servers_that_do_not_answer_stop_nobody(flavour) needs(fake_resolver) {
@@ -614,7 +618,7 @@ on_servers! {
                 "{reply:?}"
             );
         }
-        // The module must not be unloaded while these threads run its code.
+        // The module must not be unloaded while the DNS lookup threads still run its code.
         let refused = server.call("MODULE UNLOAD quorum");
         assert_eq!(refused.error_code(), Some("ERR"), "{refused:?}");
         resolver.answer();

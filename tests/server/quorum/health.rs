@@ -1,4 +1,5 @@
-//! How non-voting nodes are reported to operators, and the errors for requests that can never succeed.
+//! How non-voting nodes are reported to operators, the errors for requests that can never succeed, and the backoff of
+//! waiters.
 
 use super::relay::{Relay, behind};
 use super::setup::{coordinator, listed, node, set, wait_voting, waiter};
@@ -9,13 +10,13 @@ use testkit::{
     wait_until,
 };
 
-/// `nodes`, `voting_nodes` and `spare_nodes` of `INFO`.
+/// Reads the fields `nodes`, `voting_nodes` and `spare_nodes` from `INFO quorum`.
 fn figures(host: &Server) -> [u64; 3] {
     ["nodes", "voting_nodes", "spare_nodes"]
         .map(|name| host.info_number("quorum", &format!("quorum_{name}")))
 }
 
-/// Why the last node does not vote.
+/// The `vote-error` of the last node in `LOCK.QINFO`: why that node cannot vote, or nil if it can.
 fn vote_error(host: &Server) -> Reply {
     let info = host.call("LOCK.QINFO k");
     let last = info.field("nodes").items().last().unwrap();
@@ -48,7 +49,8 @@ on_every_server! {
         let host = coordinator(flavour, &listed([&node])).config("quorum.user", "coordinator").start();
         for (rules, votes) in [
             ("~k +lock.info", false),
-            // The deprecated command is enough, with access to one key or to all.
+            // Permission for the deprecated `LOCK.QVOTE` is enough to get votes, whether the user may access one key or
+            // all keys.
             ("+lock.qvote", true),
             ("~*", true),
             ("-lock.qvote", false),
@@ -69,7 +71,8 @@ on_every_server! {
         assert_eq!(figures(&host), [3, 2, 0]);
     }
 
-    /// With one node down, the first error already decides the round, before the other live node replies.
+    /// A blocking request fails with the cause if the nodes reject it permanently, for example with `WRONGTYPE`. One of
+    /// three nodes is down, so the first error already rules out a majority before the other live node replies.
     fn nobody_waits_for_what_no_majority_will_ever_grant(flavour) {
         let mut nodes = Vec::from([(); 3].map(|()| node(flavour)));
         let all = listed(&nodes);
@@ -132,7 +135,8 @@ on_servers! {
 on_servers! {
     [redis_8_8]
 
-    /// Without backoff, these rounds would take less than half a second.
+    /// A queued waiter retries at growing intervals, since the node will notify it of its turn. Without that backoff,
+    /// 22 retries would take less than half a second.
     fn a_waiter_that_will_be_called_asks_ever_less_often(flavour) {
         let nodes = [node(flavour)];
         let host = coordinator(flavour, &listed(&nodes))

@@ -24,7 +24,8 @@ fn checked(run: impl FnOnce() -> Reply, of: impl FnOnce(&Reply) -> i64) -> Reply
     reply
 }
 
-/// Takes a lock, releases it and takes it again, through a different node every time.
+/// Acquires, renews and releases a quorum lock once per server. Each server coordinates one acquire, and the next
+/// server coordinates the renewal and release.
 fn there_and_back(quorum: &Quorum) {
     let mut last = 0;
     for (index, node) in quorum.iter().enumerate() {
@@ -90,7 +91,7 @@ on_every_server! {
             let full = format!("QUEUEFULL too many waiters ({limit} reached)");
             let refused = node.call("LOCK.QACQUIRE k c 100000 BLOCK 0");
             assert_eq!(refused, Reply::Error(full));
-            // The limit does not apply to non-blocking requests.
+            // The limits on waiters do not apply to non-blocking requests.
             assert!(node.call("LOCK.QACQUIRE k c 100000").is_nil());
             assert!(node.call("LOCK.QRENEW k a 100000").as_int() > 0);
             // A waiter that disconnects or times out frees its place.
@@ -345,8 +346,8 @@ on_every_server! {
     }
 }
 
-/// Needs its own configuration, since a setting for one server type, such as `activedefrag`, may stop another from
-/// starting.
+/// The module path `needs::own_config` marks a test that cannot run with extra server settings. The test mixes server
+/// types, and a setting for one type, such as `activedefrag`, may stop another from starting.
 mod needs {
     mod own_config {
         use testkit::{Flavour, Quorum, Server};

@@ -1,4 +1,4 @@
-//! Locks over several servers.
+//! Quorum locks, which are held on a majority of independent servers.
 
 mod bad_coordinator;
 mod changes;

@@ -1,5 +1,9 @@
 //! How a quorum node handles each `LOCK.NODE` message, including late and duplicate ones, and how it behaves when it
 //! may have lost its votes.
+//!
+//! An attempt is a coordinator's numbered try to acquire a lock. `VOTE` grants the lock to an attempt, `SETTLE` changes
+//! its token, and `UNVOTE` withdraws it. `EXTEND` renews a hold, `RELOCK` restores a missing one, and `END` releases
+//! it.
 
 use std::ops::RangeInclusive;
 
@@ -13,7 +17,7 @@ use testkit::{
 /// Longer than [`LONG`], so that tests can tell which lease is in effect.
 const LONGER: i64 = 4 * LONG;
 
-/// Starts a node with a synced append-only file and no quiet time.
+/// Starts a node that has a synced append-only file and is ready to vote at once.
 fn node(flavour: Flavour) -> Server {
     let node = Server::build(flavour).aof().start().into_new_node();
     assert_eq!(node.call("CONFIG SET lock.quorum-max-ttl 1000000000"), "OK");
@@ -37,7 +41,7 @@ fn settle(node: &Server, owner: &str, attempt: u64, from: i64, to: i64, mode: &s
     ))
 }
 
-/// The token by which `owner` holds `k`, and when its lease ends.
+/// The token and the lease deadline of `owner` on `k`, or `None` if `owner` does not hold it.
 fn hold(node: &Server, owner: &str) -> Option<(i64, i64)> {
     let info = node.call("LOCK.INFO k");
     let mut grants = info.field("grants").items().iter();
@@ -59,7 +63,8 @@ fn time(node: &Server) -> i64 {
     *at
 }
 
-/// A token above all that the node has seen, but close enough to its clock to raise its token sequence.
+/// A token to propose in a vote, 9 s in the future. It is above the node's clock-based tokens, yet near enough that the
+/// node's later local grants continue from it.
 fn proposal() -> i64 {
     unix_micros() + 9_000_000
 }
@@ -71,8 +76,8 @@ fn leased(ttl: i64, action: impl FnOnce() -> Reply) -> (Reply, RangeInclusive<i6
     (reply, before + ttl..=unix_millis() + ttl)
 }
 
-/// Restarts a node without its token ceiling file, as after an upgrade from an older release. Only stored locks can
-/// then raise its tokens.
+/// Restarts a node without the file that stores an upper bound of its tokens, as after an upgrade from an older
+/// release. The node can then learn of earlier tokens only from stored locks.
 fn restart_without_ceiling(node: Server) -> Server {
     let stopped = node.kill();
     std::fs::remove_file(stopped.dir().join("appendonlydir/appendonly.aof.tokens")).unwrap();
@@ -90,10 +95,11 @@ on_every_server! {
             let (stored, deadline) = hold(&node, "o").unwrap();
             assert_eq!(stored, token);
             assert!(deadlines.contains(&deadline), "{deadline} is not in {deadlines:?}");
-            // A lower proposal is raised above the last token of this lock.
+            // If the proposed token is too low, the node votes with one above the last token of this lock.
             node.call("DEL k");
             assert_eq!(vote(&node, "o", LONG, token - 5, 8, mode), token + 1, "{mode}");
-            // It is also raised above a local grant, whose token comes from a sequence shared by all locks.
+            // The voted token also exceeds that of an earlier `LOCK.ACQUIRE` on this key, which comes from a sequence
+            // shared by all locks.
             node.call("DEL k");
             let third = node.call("LOCK.ACQUIRE k o 100000").as_int();
             assert_eq!(third, token + 2, "{mode}");
@@ -167,7 +173,7 @@ on_every_server! {
         let second = vote(&node, "b", LONG, 5, 2, "SHARED").as_int();
         assert_eq!(second, first + 1);
         assert_eq!(holders(&node, "k"), [b"a", b"b"]);
-        // Two shares can settle on the same token, and still have separate members in the set.
+        // `SETTLE` can give two shares the same token. Each still has its own members in the sorted set.
         assert_eq!(settle(&node, "b", 2, second, first, "SHARED"), first);
         assert_eq!(hold(&node, "a").unwrap().0, first);
         assert_eq!(hold(&node, "b").unwrap().0, first);
@@ -315,7 +321,8 @@ on_every_server! {
         assert_eq!(node.call("LOCK.NODE END k o").error_code(), Some("WRONGTYPE"));
     }
 
-    /// An attempt's `VOTE` or `RELOCK` can arrive after its `UNVOTE` or `END`.
+    /// Once `UNVOTE` or `END` has ended an acquire attempt, a delayed `VOTE` or `RELOCK` (which restores a missing
+    /// hold) of that attempt is refused.
     fn an_attempt_that_has_ended_is_granted_nothing_more(flavour) {
         let node = node(flavour);
         let mut attempt = 0;
@@ -380,7 +387,8 @@ on_every_server! {
                 if mode.is_empty() {
                     assert_eq!(of_other, 0);
                 } else {
-                    // The node reports the lock as free, since that owner's share could be restored here.
+                    // `x` holds no share, but only readers hold the lock. The node replies as for a free lock, so that
+                    // a coordinator could restore a share of `x` here.
                     assert!(matches!(of_other.items(), [Reply::Int(-1), Reply::Int(_)]), "{of_other:?}");
                 }
                 witness.saw_nothing("renewals of others");
@@ -421,7 +429,8 @@ on_every_server! {
             node.call("DEL k");
             let highest = node.call("LOCK.ACQUIRE other o 100000").as_int();
             node.call("DEL other");
-            // `RELOCK` keeps the token, whether it is below or above the node's highest.
+            // `RELOCK` restores a missing hold with exactly the given token, whether that is below or above the node's
+            // highest token.
             for token in [highest - 1_000, highest + 1_000_000] {
                 node.call("DEL k");
                 let no_lock = node.call(("LOCK.NODE", "EXTEND", "k", "o", LONG));
@@ -452,7 +461,7 @@ on_every_server! {
             for (at, within) in [
                 (now - 2, 1),
                 (0, now - 1),
-                // Times in the future, as if read before the node restarted.
+                // An `at` in the node's future is refused too. It could have been read from the node before a restart.
                 (now + LONGER, LONG),
                 (i64::MAX, LONG),
             ] {
@@ -493,7 +502,7 @@ on_every_server! {
         assert_eq!(holders(&node, "k"), [b"o", b"x"]);
     }
 
-    /// Late messages of one attempt, when another owner has had the lock.
+    /// Delayed messages of an acquire attempt neither restore its old token nor disturb a later holder.
     fn late_messages_bring_nothing_back(flavour) {
         let node = node(flavour);
         for (attempt, mode) in (1..).zip(MODES) {
@@ -501,13 +510,13 @@ on_every_server! {
             let token = vote(&node, "a", LONG, proposal(), attempt, mode).as_int();
             assert_eq!(settle(&node, "a", attempt, token, token + 10, mode), token + 10);
             node.call("DEL k");
-            // Free again: a late settle grants nothing, a late vote gets a new token.
+            // The lock is free again. A late `SETTLE` is refused, and a late `VOTE` gets a new token.
             assert!(settle(&node, "a", attempt, token, token + 10, mode).is_nil(), "{mode}");
             assert_eq!(vote(&node, "a", LONG, token, attempt, mode), token + 11, "{mode}");
             assert!(settle(&node, "a", attempt, token, token + 10, mode).is_nil(), "{mode}");
             let unvote = format!("LOCK.NODE UNVOTE k a {attempt}");
             assert_eq!(node.call(&unvote), 1, "{mode}");
-            // Another owner has it.
+            // Once `b` holds the lock, the late messages of `a` change nothing.
             let next = vote(&node, "b", LONG, 5, 9, "").as_int();
             assert_eq!(next, token + 12);
             let stored = node.snapshot();
@@ -582,7 +591,8 @@ on_every_server! {
         assert!(waiter.read().as_int() > 0);
     }
 
-    /// A local waiter follows changes to the lease of a quorum hold.
+    /// A client that waits with `LOCK.ACQUIRE` on a node stays blocked while a quorum lock is held there, and is
+    /// granted when that lease expires.
     fn a_longer_lease_is_waited_for(flavour) {
         let node = node(flavour);
         let token = vote(&node, "o", LONG, 5, 7, "").as_int();
@@ -590,7 +600,7 @@ on_every_server! {
         wait_in(&node, &mut waiter, "w", 0);
         assert_eq!(settle(&node, "o", 7, token, token + 1, ""), token + 1);
         assert!(!waiter.has_reply());
-        // Only the owner's own renewal makes a lease shorter.
+        // Shorten the lease with the local `LOCK.RENEW`, since `LOCK.NODE` messages never shorten one.
         assert_eq!(node.call("LOCK.RENEW k o 20"), 1);
         assert!(waiter.read().as_int() > token);
     }
@@ -693,7 +703,7 @@ on_every_server! {
         });
         // The node's tokens start from its clock.
         assert!(token > before, "{token} is not after {before}");
-        // Raising the limit does not restart a quiet time that has ended.
+        // Once the pause in voting after the start has ended, raising `lock.quorum-max-ttl` does not restart it.
         assert_eq!(node.call("CONFIG SET lock.quorum-max-ttl 100000000"), "OK");
         node.call("DEL k");
         assert!(vote(&node, "o", LONG, 5, 7, "").as_int() > 0);
@@ -714,7 +724,8 @@ on_every_server! {
         // Enabling fsync now cannot recover writes lost before the restart.
         assert_eq!(node.call("CONFIG SET appendfsync always"), "OK");
         assert_eq!(vote(&node, "o", 1, 5, 7, "").error_code(), Some("NOVOTE"));
-        // Lowering the limit does not help either, since earlier grants keep their longer leases.
+        // Lowering `lock.quorum-max-ttl` does not let the node vote sooner, since grants from before the restart keep
+        // their longer leases.
         assert_eq!(node.call(("CONFIG", "SET", setting, 1)), "OK");
         assert_eq!(vote(&node, "o", 1, 5, 7, "").error_code(), Some("NOVOTE"));
     }
@@ -748,7 +759,8 @@ on_every_server! {
         assert!(token > before, "the proposal was ahead of the clock");
     }
 
-    /// Each of these settings can lose writes. `no-appendfsync-on-rewrite` does so during a rewrite.
+    /// A node refuses to vote right after its start if its persistence settings can lose writes.
+    /// `no-appendfsync-on-rewrite` can lose them during a rewrite.
     fn a_file_that_is_not_always_safe_does_not_count(flavour) {
         for (name, value) in [
             ("no-appendfsync-on-rewrite", "yes"),
@@ -762,7 +774,8 @@ on_every_server! {
         }
     }
 
-    /// A promoted replica has only its primary's data, so any votes that it cast itself are lost.
+    /// A newly promoted replica refuses to vote. It has only the data that its primary sent, so it may be missing
+    /// votes, including any that it cast itself earlier.
     fn a_promoted_replica_waits(flavour) {
         let primary = node(flavour);
         let token = vote(&primary, "o", LONG, 5, 7, "").as_int();
@@ -785,7 +798,7 @@ on_every_server! {
         assert_eq!(replica.call("LOCK.QUIET END"), "OK");
         let granted = replica.call("LOCK.NODE VOTE other o 1 5 8").as_int();
         assert!(granted > before, "{granted} is not after {before}");
-        // Each new promotion starts another quiet time.
+        // Each new promotion starts another quiet time, in which the node refuses to vote.
         for role in ["127.0.0.1 1", "NO ONE"] {
             assert_eq!(replica.call(format!("REPLICAOF {role}")), "OK");
         }

@@ -42,7 +42,8 @@ on_every_server! {
         assert_eq!(node.log().matches("this node").count(), 2);
     }
 
-    /// Freeing only one batch per cron tick would take a minute for this many locks.
+    /// A node promptly frees the memory of 20,000 expired votes. Freeing only one batch per cron tick would take a
+    /// minute for this many locks.
     fn the_memory_of_expired_locks_is_freed(flavour) needs(exact_memory, own_config) {
         let node = Server::build(flavour).without_follower().start().into_new_node();
         let used = || node.info_number("memory", "used_memory");

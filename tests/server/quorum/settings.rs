@@ -1,4 +1,5 @@
-//! Quorum settings: invalid values, when changes take effect, passwords and TLS.
+//! Quorum settings (invalid values, when changes take effect, passwords and TLS), and the coordinator's connections and
+//! unloading.
 
 use super::setup::set;
 use testkit::quorum_locking::{ask, held, take, token, wait_asking, wait_free, wait_held};
@@ -12,8 +13,8 @@ fn get(node: &Server, name: &str) -> String {
         .to_owned()
 }
 
-/// Waits until `nodes` nodes are reachable. Right after an outage, the first nodes to reply decide a round, and the
-/// others would not store the lock.
+/// Waits until the coordinator can reach the given number of nodes. Right after an outage, a lock could be granted by
+/// the first nodes to reconnect, and the others would not store it.
 fn wait_reachable(coordinator: &Server, nodes: i64) {
     wait_until("the nodes to answer", || {
         *coordinator.call("LOCK.QINFO k").field("reachable") == nodes
@@ -222,7 +223,7 @@ on_every_server! {
         wait_asking(node, 0);
         assert_eq!(quorum[1].call("LOCK.QRELEASE k a"), 1);
         wait_free(&quorum);
-        // A pending message delays unloading until it times out.
+        // An unanswered request to the paused node delays unloading until that request times out.
         set(node, "quorum.node-timeout", "200");
         let paused = quorum[2].pause();
         let token = take(node, "o");
@@ -271,7 +272,7 @@ on_every_server! {
     }
 }
 
-/// Nodes that speak TLS.
+/// Tests of TLS connections from a coordinator to its nodes.
 #[cfg(target_os = "linux")]
 mod tls {
     use super::{set, wait_reachable};
@@ -328,7 +329,7 @@ mod tls {
             assert_eq!(node.call("LOCK.QRELEASE k o"), 1);
             wait_free(&nodes);
             for wrong in [
-                // Plaintext to a TLS port.
+                // The coordinator connects to the nodes' TLS ports without TLS.
                 &[("quorum.tls", "no".to_owned())][..],
                 // The coordinator does not trust the nodes' CA.
                 &[("quorum.tls-ca-cert-file", path(&dir, "theirs-ca.crt"))],
@@ -342,7 +343,7 @@ mod tls {
                     ("quorum.tls-cert-file", String::new()),
                     ("quorum.tls-key-file", String::new()),
                 ],
-                // The certificate is not for this name.
+                // The nodes' certificate is not valid for the name `localhost`.
                 &[("quorum.nodes", list("localhost"))],
                 &[("quorum.tls-ca-cert-file", path(&dir, "missing.crt"))],
                 &[("quorum.tls-ca-cert-file", path(&dir, "names"))],

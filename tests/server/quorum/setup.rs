@@ -1,9 +1,9 @@
-//! Nodes and coordinators that are separate servers.
+//! Helpers for tests that run quorum nodes and coordinators as separate servers.
 
 use testkit::waiters::LONG;
 use testkit::{Flavour, Raw, Server, ServerBuilder, address, wait_until};
 
-/// Starts a node without persistence and without a quiet time.
+/// Starts a node that has no persistence and is ready to vote at once.
 pub(super) fn node(flavour: Flavour) -> Server {
     start_node(Server::build(flavour))
 }

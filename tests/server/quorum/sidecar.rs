@@ -1,4 +1,5 @@
-//! The coordinator without the lock module beside it, and nodes without the coordinator.
+//! Coordinators that run without the lock module, nodes that run without the coordinator module, and a ttl above the
+//! nodes' limit.
 
 use testkit::quorum_locking::{ask, take, wait_free, wait_held};
 use testkit::waiters::LONG;
@@ -29,7 +30,7 @@ on_every_server! {
         assert_eq!(sidecar.call("LOCK.ACQUIRE k o 1").error_code(), Some("ERR"));
     }
 
-    /// The nodes will always refuse this ttl, so even a blocking request fails at once.
+    /// A ttl above the nodes' `lock.quorum-max-ttl` can never be granted, so even a blocking request fails at once.
     fn who_waits_for_a_ttl_that_no_node_grants_is_told_so(flavour) {
         let node = Server::build(flavour).aof().start().into_new_node();
         assert_eq!(node.call(("CONFIG", "SET", "quorum.nodes", address(&node))), "OK");

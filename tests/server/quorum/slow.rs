@@ -1,4 +1,5 @@
-//! Nodes whose disks take longer for a sync than `quorum.node-timeout`.
+//! Nodes that take longer than `quorum.node-timeout` to reply, because their disks are slow or they are busy or
+//! suspended.
 
 use super::setup::{coordinator, listed, set, start_node, wait_voting, waiter};
 use testkit::quorum_locking::{take, token, wait_held};
@@ -60,7 +61,8 @@ on_servers! {
         wait_held(&nodes, "o", token);
         syncs_take(&nodes[1..2], SYNC_MS);
         nodes[2].call("DEL k");
-        // The first renewal may only show that the node is slow.
+        // Retry, since the first renewal may time out before the coordinator has learned to wait longer for the slow
+        // node.
         wait_until("a renewal", || host.call(("LOCK.QRENEW", "k", "o", LONG)).error_code().is_none());
         wait_held(&nodes, "o", token);
     }
@@ -78,7 +80,8 @@ on_servers! {
         token(&client.read());
     }
 
-    /// Changing a setting makes the coordinator reconnect.
+    /// A renewal succeeds although two of three nodes are slow to answer a new connection. The test changes a setting
+    /// to make the coordinator reconnect.
     fn a_majority_that_is_slow_to_let_the_coordinator_in_still_renews(flavour) {
         let (nodes, host) = quorum(flavour);
         wait_held(&nodes, "o", take(&host, "o"));

@@ -1,4 +1,5 @@
-//! Clients that ask for a free lock at the same moment, and do not wait: exactly one of them gets it.
+//! When several non-blocking requests compete for a free quorum lock, exactly one gets it. A lock that is really held
+//! is still refused.
 
 use super::relay::{Relay, behind};
 use super::setup::{coordinator, listed, node, set, wait_voting};
@@ -6,7 +7,8 @@ use testkit::quorum_locking::{ask, take, wait_free, wait_held};
 use testkit::waiters::LONG;
 use testkit::{Flavour, Raw, Reply, Server, on_every_server, on_servers, unix_micros, wait_until};
 
-/// In each round, all hosts ask for a new lock at once.
+/// In each round, requests a new lock through all coordinators in `hosts` at once, and asserts that exactly one request
+/// is granted.
 fn race(hosts: &[Server], name: &str, rounds: usize) {
     let mut clients: Vec<Raw> = hosts.iter().map(Server::raw).collect();
     for round in 0..rounds {
@@ -24,8 +26,8 @@ fn race(hosts: &[Server], name: &str, rounds: usize) {
     }
 }
 
-/// Three coordinators, each close to a different node and 5 ms from the other two, so that every round splits the
-/// votes.
+/// Starts three coordinators, each close to a different node and 5 ms from the other two. Simultaneous requests then
+/// get one vote each, so none has a majority at first.
 fn spread(flavour: Flavour, nodes: &[Server]) -> (Vec<Server>, Vec<[Relay; 2]>) {
     let relays: Vec<[Relay; 2]> = (nodes.iter())
         .map(|node| [(); 2].map(|()| Relay::to(node.port())))
@@ -45,7 +47,8 @@ fn spread(flavour: Flavour, nodes: &[Server]) -> (Vec<Server>, Vec<[Relay; 2]>) 
 on_servers! {
     [redis_8_8, valkey_9_1]
 
-    /// Report: node-redlock#369.
+    /// When three coordinators compete with one of three nodes down, exactly one gets the lock in every round
+    /// (node-redlock#369).
     fn one_of_three_hosts_wins_each_of_a_thousand_rounds_with_a_node_down(flavour) {
         let mut nodes = Vec::from([(); 3].map(|()| node(flavour)));
         let hosts = [(); 3].map(|()| coordinator(flavour, &listed(&nodes)).start());
@@ -63,7 +66,8 @@ on_servers! {
 }
 
 on_every_server! {
-    /// The test plays the other coordinator, which undoes its vote late.
+    /// A non-blocking request is granted if a competing vote on one node is withdrawn shortly afterwards. The test acts
+    /// as the competing coordinator by sending `VOTE` and `UNVOTE` itself.
     fn a_vote_that_is_undone_does_not_make_the_lock_busy(flavour) {
         let nodes = [node(flavour), node(flavour)];
         let host = coordinator(flavour, &listed(&nodes)).start();
@@ -99,7 +103,8 @@ on_every_server! {
         assert!(ask(&host, "x").is_nil());
         assert_eq!(host.call("LOCK.QRELEASE k o"), 1);
         wait_free(&nodes);
-        // A leaked place in a node's queue would block this vote for the node timeout of one minute.
+        // Check that the refused request of `x` left no entry in a node's queue. Such an entry would block the votes
+        // below for the node timeout of one minute.
         set(&host, "quorum.nodes", "");
         for node in &nodes {
             wait_until("a vote", || {

@@ -9,7 +9,7 @@ fn figure(node: &Server, name: &str) -> u64 {
     node.info_number("lock", &format!("lock_{name}"))
 }
 
-/// Queues a request that arrived `age_s` seconds ago on a node where `key` is held.
+/// Queues a quorum request for `key` on `node`, backdated by `age_s` seconds. The lock must already be held.
 fn join(node: &Server, key: &str, owner: &str, age_s: u64) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let since = now.as_micros() - u128::from(age_s) * 1_000_000;
@@ -118,7 +118,8 @@ on_every_server! {
         nodes[0].call("DEL k");
         counts(format!("LOCK.QRENEW k alice 600000 TOKEN {token}"), 0);
         counts(format!("LOCK.QRELEASE k alice TOKEN {token}"), 0);
-        // Not counted: a duplicate release, a renewal after the release, and a release by a non-holder.
+        // None of these counts as a lost lease: a duplicate release, a renewal after the release, and a release by a
+        // non-holder.
         counts(format!("LOCK.QRELEASE k alice TOKEN {token}"), 0);
         counts(format!("LOCK.QRENEW k alice 600000 TOKEN {token}"), 0);
         counts("LOCK.QRELEASE k bob".to_owned(), 0);

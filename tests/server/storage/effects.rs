@@ -72,7 +72,7 @@ const STEPS: [(&str, &str, &[&str]); 35] = [
         INNER_RELEASED,
     ),
     ("PERSIST k", "PERSIST k", &["persist k"]),
-    // A lock that has no TTL gets none from a re-entry.
+    // Re-entering a lock that has no TTL does not give it one.
     (
         "LOCK.RACQUIRE k o 100000",
         "SET k $value",
@@ -181,7 +181,8 @@ const IDLE: [&str; 24] = [
     "LOCK.HELP",
 ];
 
-/// Makes a key in each layout.
+/// Creates locks in the module's format and in the string and hash formats of other libraries, a list, and a lock in
+/// database 5.
 fn fill(server: &Server) {
     let replies = server.raw().pipeline([
         "LOCK.RACQUIRE held o 1000000 REQID r",
@@ -202,7 +203,7 @@ fn token(server: &Server, key: &str) -> i64 {
     server.call(("LOCK.INFO", key)).field("token").as_int()
 }
 
-/// Events without their database, which must be 0.
+/// Formats each keyspace event as "event key", and asserts that it happened in database 0.
 fn without_database(events: &[Words]) -> Vec<String> {
     let event = |event: &Words| {
         assert_eq!(event.text(0), "0", "{event}");
@@ -299,7 +300,8 @@ on_every_server! {
         assert_eq!(server.aof_commands(), aof);
     }
 
-    /// The server itself deletes the key; then it is granted as any free one is.
+    /// Acquiring an expired lock replicates the server's deletion of the old key, followed by an ordinary grant, in one
+    /// transaction.
     fn an_expired_lock_is_deleted_before_it_is_granted_again(flavour) needs(databases) {
         let server = Server::build(flavour).aof().start();
         server.call("DEBUG SET-ACTIVE-EXPIRE 0");
@@ -323,7 +325,8 @@ on_every_server! {
         }
     }
 
-    // valkey#1975, valkey#2120
+    // A release that only deletes the key is replicated and counted as a change, like any other write (valkey#1975,
+    // valkey#2120).
     fn a_command_that_only_releases_counts_like_any_write(flavour) needs(databases) {
         let server = Server::start(flavour);
         fill(&server);
@@ -386,7 +389,7 @@ on_every_server! {
         for (write, pattern) in writes.iter().zip(&patterns) {
             assert!(write.matches(pattern), "{write} is not {pattern}");
         }
-        // The inner hold did not shorten the lease.
+        // The re-entry did not shorten the lease: both writes have the same deadline.
         assert_eq!(writes[1][4], writes[2][4]);
         assert_eq!(without_select(server.aof_commands()), writes);
     }
@@ -395,7 +398,7 @@ on_every_server! {
         let server = Server::build(flavour).aof().start();
         let mut stream = server.replication_stream();
         let eval = |script: &str| server.call(("EVAL", script, 1, "k"));
-        // Numbers in Lua are floating point, and hold a token exactly.
+        // Lua numbers are doubles, which represent a token exactly because it is below 2^53.
         let reply = eval("\
             local token = redis.call('LOCK.ACQUIRE', KEYS[1], 'o', 100000) \
             redis.call('LOCK.RACQUIRE', KEYS[1], 'o', 200000) \
@@ -435,7 +438,8 @@ on_every_server! {
         assert_eq!(server.dbsize(), 1);
     }
 
-    /// A watch ends with its connection, and a script has none. The request fails without granting the lock.
+    /// A request with `WATCHDOG` fails in a script and changes nothing. The watchdog renews until the client's
+    /// connection closes, and a script has no connection.
     fn a_script_cannot_be_watched(flavour) needs(databases) {
         let server = Server::start(flavour);
         fill(&server);
@@ -454,7 +458,8 @@ on_every_server! {
         assert_eq!(server.info_number("lock", "lock_watchdogs"), 0);
     }
 
-    /// A replica needs no module to follow, and with the module it shows locks and grants none.
+    /// A replica gets the same keys with or without the module. With the module, it can show locks but refuses to grant
+    /// them.
     fn a_replica_has_what_its_primary_has_and_grants_nothing(flavour) needs(replicaof) {
         let primary = Server::start(flavour);
         let replica = Server::build(flavour).replica_of(&primary).start();
@@ -587,12 +592,12 @@ on_every_server! {
         }
     }
 
-    /// Loads the RDB file written by a clean shutdown.
+    /// The RDB file of a clean shutdown loads on a server without the module, and then again on one with it.
     fn a_snapshot_loads_without_the_module_and_with_it_again(flavour) needs(databases) {
         there_and_back(|| Server::build(flavour), Server::shutdown);
     }
 
-    /// Loads the append-only file after a crash.
+    /// The append-only file left by a crash loads on a server without the module, and then again on one with it.
     fn an_append_only_file_loads_without_the_module_and_with_it_again(flavour) needs(databases) {
         there_and_back(|| Server::build(flavour).aof(), Server::kill);
     }
@@ -614,7 +619,7 @@ on_every_server! {
         assert_ne!(server.call("EXISTS d"), server.call("EXISTS jobs"), "the job is locked, or still in the list");
     }
 
-    /// A server at `maxmemory` grants no locks, but holders can still renew and release.
+    /// A server at `maxmemory` refuses new acquires with `OOM`, but holders can still renew and release.
     fn a_server_out_of_memory_refuses_what_takes_more(flavour) needs(databases) {
         let server = Server::start(flavour);
         fill(&server);

@@ -32,7 +32,7 @@ const LEAVE_HASH: &str = "\
     if redis.call('HINCRBY', KEYS[1], ARGV[1], -1) > 0 then return 0 end \
     return redis.call('DEL', KEYS[1])";
 
-/// Asserts the complete `LOCK.INFO` reply for a foreign lock.
+/// Asserts the complete `LOCK.INFO` reply for a lock written by other software.
 fn assert_held(server: &Server, key: &str, layout: &str, owner: &[u8], holds: i64) {
     let earliest = unix_millis();
     let info = server.call(("LOCK.INFO", key));
@@ -42,7 +42,8 @@ fn assert_held(server: &Server, key: &str, layout: &str, owner: &[u8], holds: i6
         -1 => assert_eq!(ttl, -1, "{info:?}"),
         at => assert!((at - latest..=at - earliest).contains(&ttl), "{info:?}"),
     }
-    // `LOCK.INFO` truncates the owner, since a foreign value can be huge and appears several times in the reply.
+    // `LOCK.INFO` truncates the owner to 512 bytes, since a value written by other software can be huge and appears
+    // several times in the reply.
     let owner = owner.get(..512).unwrap_or(owner);
     let owners = vec![Reply::bulk(owner), Reply::Int(holds)];
     let grant = vec![
@@ -72,8 +73,8 @@ fn assert_held(server: &Server, key: &str, layout: &str, owner: &[u8], holds: i6
     assert_eq!(info, Reply::Array(expected.collect()));
 }
 
-/// Asserts that a foreign lock cannot be acquired, and that other owners cannot renew or release it. Even its owner
-/// cannot re-enter, since there is no token to return.
+/// Asserts that a lock written by other software cannot be acquired, and that other owners cannot renew or release it.
+/// Even its owner cannot re-enter, since there is no token to return.
 fn assert_refused(server: &Server, key: &str, owner: &[u8]) {
     let shown = owner.escape_ascii();
     let before = server.snapshot();
@@ -101,7 +102,7 @@ fn assert_refused(server: &Server, key: &str, owner: &[u8]) {
     assert_eq!(server.snapshot(), before, "{shown}");
 }
 
-/// Makes sure that `owner` can renew a plain lock, and then release it.
+/// Asserts that `owner` can renew and then release a lock that is stored as a plain string.
 fn assert_usable(server: &Server, key: &str, owner: &[u8]) {
     let shown = owner.escape_ascii();
     let renew = ("LOCK.RENEW", key, owner, 300_000);
@@ -145,7 +146,8 @@ on_every_server! {
         }
     }
 
-    /// Values built by `APPEND`, `INCRBY` and similar commands can have a different internal encoding.
+    /// A string built by `APPEND`, `INCRBY` or a similar command counts as a lock like any other string, although its
+    /// internal encoding can differ.
     fn a_value_that_was_put_together_is_one_value(flavour) {
         let server = Server::start(flavour);
         for (write, value) in [
@@ -279,7 +281,8 @@ on_every_server! {
         }
     }
 
-    // redis-cell#91
+    // A string that resembles the module's `lk1` format but is malformed counts as a plain `SET NX` lock, whose owner
+    // is the whole value (redis-cell#91).
     fn half_a_record_is_a_plain_lock(flavour) {
         let server = Server::start(flavour);
         let long_owner = format!("lk1:5:1:{}", "o".repeat(504));
@@ -306,7 +309,7 @@ on_every_server! {
             "LK1:5:1:o",
             "lk2:5:1:o",
             " lk1:5:1:o",
-            // Numbers that are too large: a token, a count of holds.
+            // Records whose token or hold count is too large.
             "lk1:9007199254740992:1:o",
             "lk1:18446744073709551616:1:o",
             "lk1:99999999999999999999999999999999999999:1:o",
@@ -395,7 +398,7 @@ on_every_server! {
         let server = Server::start(flavour);
         let old = |script: &str| server.call(("EVAL", script, 1, "k", "old", 200_000));
 
-        // The old client has the lock.
+        // While a `SET NX` client holds the lock, the module refuses other owners.
         assert_eq!(server.call("SET k old NX PX 100000"), "OK");
         for command in ["LOCK.ACQUIRE k new 100000", "LOCK.RACQUIRE k new 100000"] {
             assert_eq!(server.call(command), Reply::NilBulk, "{command}");
@@ -405,7 +408,8 @@ on_every_server! {
         assert_eq!(server.call("GET k"), "old");
         assert_eq!(old(COMPARE_AND_DELETE), 1);
 
-        // The new client has the lock. The old one is excluded even if both use the same owner name.
+        // While the lock is held through the module, the `SET NX` client is excluded, even if both use the same owner
+        // name.
         for owner in ["new", "old"] {
             assert!(server.call(("LOCK.ACQUIRE", "k", owner, 100_000)).as_int() > 0);
             let before = server.snapshot();
@@ -429,7 +433,8 @@ on_every_server! {
         let enter = || server.call(("EVAL", ENTER_HASH, 1, "k", "old", 100_000));
         let leave = || server.call(("EVAL", LEAVE_HASH, 1, "k", "old"));
 
-        // The old client has three holds. Its own script and `LOCK.RELEASE` each end one.
+        // The script-based client takes three holds. Both its own release script and `LOCK.RELEASE` end one hold per
+        // call.
         for _ in 0..3 {
             assert_eq!(enter(), Reply::NilBulk);
         }
@@ -440,7 +445,7 @@ on_every_server! {
         assert_held(&server, "k", "hash", b"old", 1);
         assert_eq!(leave(), 1);
 
-        // The new client has it: the old one's script fails, and changes nothing.
+        // While the lock is held through the module, the hash-based scripts fail with `WRONGTYPE` and change nothing.
         server.call("LOCK.ACQUIRE k new 100000");
         let before = server.snapshot();
         for reply in [enter(), leave()] {

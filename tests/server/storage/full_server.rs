@@ -1,4 +1,5 @@
-//! Guarded writes on a server that has reached `maxmemory`: they stop, and nothing is left half done.
+//! Guarded writes on a server that has reached `maxmemory`. They are refused with `OOM`, unless that would leave a
+//! transaction or script half done.
 
 use testkit::{Flavour, Raw, Reply, Server, on_every_server};
 
@@ -47,7 +48,7 @@ impl Full {
         self.client.call("EXEC")
     }
 
-    /// Runs the commands as a script, right after a write of another client.
+    /// Runs `commands` as a script that starts with `first_line`, right after another client has renewed the lock.
     fn script(&mut self, first_line: &str, commands: &[&str]) -> Reply {
         let call = |command: &&str| format!("redis.call('{}') ", command.replace(' ', "','"));
         let script = first_line.to_owned() + &commands.iter().map(call).collect::<String>();
@@ -100,7 +101,8 @@ on_every_server! {
         }
     }
 
-    /// Without its lock, the client could not repeat a write that was refused.
+    /// At `maxmemory`, a transaction with a guarded write and a release runs either both or neither. If only the
+    /// release ran, the client would no longer have the lock that it needs to retry the write.
     fn a_transaction_that_releases_the_lock_is_never_cut_in_half(flavour) {
         for release in ["LOCK.RELEASE k o", "LOCK.MRELEASE 1 k o"] {
             let mut full = Full::start(flavour);
@@ -116,7 +118,8 @@ on_every_server! {
         }
     }
 
-    /// The server counts every guard as a write, and raises no `OOM` error after a script's first write.
+    /// At `maxmemory`, a script that writes after a guarded read is refused only if it starts with `#!lua`. The server
+    /// counts every guard as a write, and raises no `OOM` error after a script's first write.
     fn a_script_that_begins_with_a_guarded_read_is_refused_only_if_it_declares_its_writes(flavour) {
         let mut full = Full::start(flavour);
         let commands = [&*full.guard("GET {k}old"), "SET {k}new v"];
@@ -140,7 +143,8 @@ on_every_server! {
         assert!(full.exists("{k}done") && full.exists("{k}job") && !full.exists("{k}jobs"));
     }
 
-    /// Tests the workaround in SECURITY.md for batches that would otherwise bypass `maxmemory`.
+    /// At `maxmemory`, the server refuses a whole script that starts with `#!lua`, or a transaction with an empty
+    /// `SETRANGE`. SECURITY.md recommends these for scripts and transactions that would otherwise bypass the limit.
     fn the_server_itself_refuses_a_batch_that_declares_its_writes(flavour) {
         let mut full = Full::start(flavour);
         let set = full.guard("SET {k}new v");
@@ -155,7 +159,9 @@ on_every_server! {
         }
     }
 
-    /// During a slow script, the server reads other clients' `EVAL` commands but rejects them with `BUSY`.
+    /// At `maxmemory`, a slow script that has already written can still run a guarded write. Meanwhile the server reads
+    /// another client's `EVAL` and rejects it with `BUSY`. The module must not mistake that for the start of a new
+    /// script.
     fn a_script_of_another_client_does_not_hide_the_write_of_a_slow_one(flavour) {
         let mut full = Full::start(flavour);
         assert_eq!(full.server.call("CONFIG SET busy-reply-threshold 1"), "OK");

@@ -284,7 +284,7 @@ on_every_server! {
         assert_eq!(replica.call("CONFIG SET quorum.node-timeout 60000"), "OK");
         let mut shown = BTreeSet::new();
         for command in COMMANDS.iter().filter(|command| !command.writes()) {
-            // This command of debug builds panics on purpose.
+            // Skip `LOCK.DEBUG`, which exists only in debug builds and panics on purpose.
             if command.name == "LOCK.DEBUG" {
                 continue;
             }
@@ -357,7 +357,8 @@ on_every_server! {
         assert_eq!(covered, writing, "each command that writes is in the table, and no other");
     }
 
-    /// Covers writes made by the timer: watchdog renewals, and the hand-over after an expiry.
+    /// Writes made by the module's timer are replicated as native commands too: watchdog renewals, and the grant to a
+    /// waiter after an expiry.
     fn what_time_brings_is_replicated_as_plain_commands(flavour) {
         let (quorum, replicas) = start(flavour);
         let primary = &quorum[0];

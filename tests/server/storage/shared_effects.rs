@@ -74,7 +74,7 @@ const STEPS: [(&str, &[&str], &[&str]); 17] = [
         &["zadd", "expire", "lock.acquired"],
     ),
     ("PERSIST k", &["PERSIST k"], &["persist"]),
-    // A share gives the key its TTL again.
+    // Granting another share restores the TTL that `PERSIST` removed.
     (
         "LOCK.ACQUIRE k b 1000 SHARED BLOCK 0",
         &["ZADD k $o:b o:b $t:b t:b", "PEXPIREAT k $key"],
@@ -287,7 +287,7 @@ on_every_server! {
         }
         let mut client = waiter(&server, "LOCK.ACQUIRE k c 100000 BLOCK 0 LIMIT 2");
         let mut onlooker = Onlooker::of(&server);
-        // Hand-over after a release.
+        // First case: `c` gets the permit that `a` releases.
         hand_over(&server, "a", [&mut client]);
         let mut seen = shown(&onlooker.stream.writes(&server));
         // The key's deadline changes only if the released share had the longest lease.
@@ -298,9 +298,10 @@ on_every_server! {
         let mut seen = names(&onlooker.events.so_far());
         seen.retain(|event| event != "expire");
         assert_eq!(seen, ["lock.released", "zrem", "zadd", "lock.handover"]);
-        // Hand-over after an expiry.
+        // Second case: `d` gets the permit when the lease of `c` expires.
         let mut client = waiter(&server, "LOCK.ACQUIRE k d 100000 BLOCK 0 LIMIT 2");
-        // The expiry may follow the renewal at once, so a first renewal shows how much to skip.
+        // The 20 ms lease below may expire before the test can discard the effects of its renewal. So count the writes
+        // and events of a long renewal first, and skip that many later.
         onlooker.skip();
         server.call("LOCK.RENEW k c 50000");
         let renewal_writes = onlooker.stream.writes(&server).len();
@@ -383,7 +384,7 @@ on_every_server! {
         assert_eq!(members(&replica, "k").len(), 5);
     }
 
-    /// Holders can still renew and release their shares.
+    /// A server at `maxmemory` refuses new shares with `OOM`, but holders can still renew and release theirs.
     fn a_server_out_of_memory_grants_no_shares(flavour) {
         let server = Server::start(flavour);
         for owner in ["a", "b"] {
