@@ -116,6 +116,7 @@ pub(super) enum Obstacle {
     FrozenReplica,
     TooFewReplicas,
     NoSpareReplica,
+    Isolated,
     Syncing,
     OwnFile,
     SuccessorFile,
@@ -130,7 +131,10 @@ impl Obstacle {
             // A failover closes connections, and has a moment without a primary.
             Self::NoReply | Self::NoPrimary => Duration::from_secs(2),
             // A new primary is quiet until its proof arrives, and a replica is silent during its final save.
-            Self::LongQuiet | Self::FrozenReplica | Self::NoSentinel => Duration::from_secs(8),
+            // An isolated primary refuses renewals, so a longer wait would let leases expire.
+            Self::LongQuiet | Self::FrozenReplica | Self::NoSentinel | Self::Isolated => {
+                Duration::from_secs(8)
+            }
             _ => Duration::MAX,
         }
     }
@@ -155,6 +159,7 @@ impl Display for Obstacle {
             Self::NoSpareReplica => {
                 "the shard has no spare replica, and refuses writes until this server is back"
             }
+            Self::Isolated => "the primary has too few connected replicas to accept writes",
             Self::Syncing => "a replica is not in sync, or follows another replica",
             Self::OwnFile => "the server's append-only file is unfinished",
             Self::SuccessorFile => "a replica's append-only file is unfinished",
@@ -241,6 +246,8 @@ fn obstacle_to_failover(
     let wanted = report.known.min(report.needed + 1);
     Some(if primary.quiet > progress.time_to_begin {
         Obstacle::LongQuiet
+    } else if primary.connected < report.needed && report.known > report.needed {
+        Obstacle::Isolated
     } else if !primary.quiet.is_zero() {
         Obstacle::Quiet
     } else if matches!(&report.layout, Layout::Sentinels(all) if all.is_empty()) {

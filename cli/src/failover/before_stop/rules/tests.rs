@@ -132,6 +132,14 @@ fn a_primary_hands_over_only_when_that_is_safe() {
         }, Wait(StaleSentinel)),
         ("a third replica is gone for good", |case| case.report.known = 3, HandOver),
         ("a replica is away", Case::lose_replica, Wait(TooFewReplicas)),
+        ("both are away", |case| {
+            case.lose_replica();
+            case.lose_replica();
+        }, Wait(Isolated)),
+        ("the only replica is restarting", |case| {
+            *case = Case::of_primary(1);
+            case.lose_replica();
+        }, Wait(TooFewReplicas)),
         ("a replica is frozen", Case::freeze_replica, Wait(FrozenReplica)),
         ("a replica lags", |case| case.primary().in_sync = 1, Wait(Syncing)),
         ("a replica is loading", |case| case.report.replicas[0].is_linked = false, Wait(Syncing)),
