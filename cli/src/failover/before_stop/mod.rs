@@ -4,6 +4,7 @@
 
 mod observer;
 mod poller;
+mod promotion;
 mod rules;
 mod votes;
 
@@ -93,8 +94,15 @@ fn prepare(target: &Target, options: &Options) -> Result<()> {
 
     let blocked = (mode == Mode::Cluster).then(|| votes::blocked_for(&node));
     let votes_at = Instant::now() + blocked.flatten().unwrap_or_default();
+    let (target, own) = (target.clone(), node.clone());
+    let discover = move || Observer::new(&target, own, needed);
+    let observer = if mode == Mode::Cluster {
+        discover()?
+    } else {
+        promotion::unless_replaced(&node, &info, discover)?
+    };
     let mut hook = Hook {
-        observer: Observer::new(target, node.clone(), needed)?,
+        observer,
         node,
         run_id: id(&info).to_owned(),
         options: Options {

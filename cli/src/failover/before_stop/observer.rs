@@ -165,14 +165,13 @@ impl Observer {
         let replica = |info: &Info| self.replica(info, primary);
 
         let role = own.map_or(Role::Silent, |own| {
-            let is_successor = |other: &&Info| other.field("master_replid2") == history(own);
             if !own.is_primary() {
                 let earlier = replicas.iter().filter(|other| id(other) < id(own));
                 Role::Replica {
                     state: replica(own),
                     rank: earlier.filter(|other| replica(other).is_linked).count(),
                 }
-            } else if primaries.iter().any(is_successor) {
+            } else if primaries.iter().any(|other| is_successor(other, own)) {
                 Role::Replaced
             } else {
                 Role::Primary
@@ -242,6 +241,10 @@ fn discover(target: &Target) -> Result<Group> {
 
 pub(super) fn id(info: &Info) -> &str {
     info.field("run_id")
+}
+
+pub(super) fn is_successor(new: &Info, old: &Info) -> bool {
+    new.field("master_replid2") == history(old)
 }
 
 fn history(info: &Info) -> &str {
