@@ -198,6 +198,59 @@ def frozen_replica_and_the_other_restarts(shard, systemd):
     systemd.restart(shard.servers[1])
 
 
+def just_frozen_replica_and_the_other_restarts(shard, systemd):
+    """The hook's wait costs a quiet time here, and avoids one in `slow_final_save`."""
+    shard.servers[2].freeze()
+    systemd.restart(shard.servers[1])
+
+
+def slow_final_save(shard, systemd):
+    """One replica restarts while the other is saving, and so looks frozen."""
+    primary, other, saving = shard.servers
+    for key in range(80):
+        primary.call("SET", key, "")
+    for replica in (other, saving):
+        replica.call("CONFIG", "SET", "save", "3600 1", "rdb-key-save-delay", 100_000)
+    with systemd.restarting(saving):
+        wait_until("the replica saves", lambda: "final RDB" in saving.log())
+        systemd.restart(other)
+
+
+def bare_failover(shard, systemd):
+    """The hook notices a promotion without the Sentinels, whose hello messages the pause blocks.
+
+    This does not measure lost writes, which vary with timing even without the hook.
+    """
+    primary = shard.servers[0]
+
+    def hook_is_listening():
+        return primary.call("PUBSUB", "NUMSUB", "__sentinel__:hello")[1] > len(shard.sentinels)
+
+    primary.call("CLIENT", "PAUSE", 60_000, "WRITE")
+    with systemd.restarting(primary):
+        if systemd.hooked:
+            wait_until("the hook waits for a hello message", hook_is_listening)
+        shard.sentinels[1].call("SENTINEL", "FAILOVER", "main")
+    assert systemd.has_logged("another failover is replacing") == bool(systemd.hooked)
+    assert not systemd.has_logged("cannot ask the Sentinels")
+
+
+def whole_shard_in_reverse(shard, systemd, successor=1):
+    """Follows the pages. The server that stopped last runs alone until it is the primary."""
+    first, second, last = shard.servers
+    shard.servers[successor].call("CONFIG", "SET", "replica-priority", 1)
+    for server in shard.servers:
+        systemd.stop(server)
+    last.start_again()
+    wait_until("the only server is the primary", partial(is_primary, last), interval=0.2)
+    second.start_again()
+    first.start_again()
+
+
+def whole_shard_with_the_successor_last(shard, systemd):
+    whole_shard_in_reverse(shard, systemd, successor=2)
+
+
 def unfinished_files(shard, systemd):
     primary, *replicas = shard.servers
     for replica in replicas:
@@ -239,6 +292,7 @@ CHEAP = [
     (same_primary_twice, StockCluster),
     (barred_replicas, Cluster),
     (edited_file, Sentinel),
+    (slow_final_save, Sentinel),
     (primary_restarts, SentinelOfTwo),
 ]
 # In these the hook only has to do no harm.
@@ -246,6 +300,10 @@ COSTLY = [
     *((replica_is_away, layout) for layout in (Sentinel, Cluster, SentinelOfFive)),
     *((frozen_replica, layout) for layout in (Sentinel, Cluster, SentinelOfFive)),
     (frozen_replica_and_the_other_restarts, Sentinel),
+    (just_frozen_replica_and_the_other_restarts, Sentinel),
+    (bare_failover, Sentinel),
+    (whole_shard_in_reverse, Sentinel),
+    (whole_shard_with_the_successor_last, Sentinel),
     (hook_on_the_primary_alone, Sentinel),
     (primary_restarts, Plain),
 ]
