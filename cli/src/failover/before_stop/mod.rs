@@ -1,6 +1,6 @@
-//! `redis-lock failover --before-stop`: delays a server's stop until its shard can do without it.
+//! `redis-lock failover --before-stop`, the stop hook: delays a server's shutdown until its shard can work without it.
 //!
-//! The server stops whatever the outcome, so giving up leaves the shard as it would be without the hook.
+//! The server stops even if the hook fails, so giving up leaves the shard as it would be without the hook.
 
 mod observer;
 mod poller;
@@ -23,12 +23,12 @@ use std::{process, thread};
 const NEEDED: &str = "min-replicas-to-write";
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The number of waits in a failover: for the replicas to catch up, for the promotion, for the
-/// proof, and for the replicas to follow.
+/// The number of steps in a failover that can each take a full timeout: the replicas catch up, one is promoted, it
+/// accepts the old primary's `LOCK.QUIET PROOF`, and the other replicas follow it.
 const FAILOVER_STEPS: u32 = 4;
-/// Sentinel needs up to two seconds to promote a replica.
+/// The shortest timeout for one failover step. Sentinel needs up to two seconds to promote a replica.
 const MIN_STEP_TIMEOUT: Duration = Duration::from_secs(3);
-/// Kept short, because a step can pause writes, including lease renewals.
+/// The longest timeout for one failover step. It is short because a step can pause writes, including lease renewals.
 const MAX_STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
 struct Hook {

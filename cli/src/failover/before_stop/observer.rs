@@ -74,7 +74,8 @@ impl Observer {
             self.sentinels.send();
             self.infos = self.servers.receive(deadline);
             self.views = self.sentinels.receive(deadline);
-            // After a timeout, the other replies are too old to act on.
+            // Poll again if new servers were found, or if a server timed out. After a timeout, the other servers'
+            // replies are too old to act on.
             if !self.add_new_addresses() && Instant::now() < deadline {
                 return self.report();
             }
@@ -103,7 +104,8 @@ impl Observer {
         target
     }
 
-    /// The replica to promote in a cluster. Nobody attends this failover, so it skips those that the cluster would.
+    /// Chooses the replica to promote in a cluster, or returns `None` outside a cluster. No operator supervises this
+    /// failover, so replicas that are configured not to be promoted automatically are skipped.
     pub(super) fn successor(&self) -> Result<Option<Address>> {
         if !matches!(self.supervisor, Supervisor::Cluster(_)) {
             return Ok(None);
@@ -131,7 +133,8 @@ impl Observer {
     }
 
     fn add_new_addresses(&mut self) -> bool {
-        // A cluster has listed all its nodes, and their replication addresses may be closed to clients.
+        // In a cluster, discovery has already found all nodes. Their addresses in `INFO replication` may not be
+        // reachable by clients, so do not add those.
         if matches!(self.supervisor, Supervisor::Cluster(Ok(_))) {
             return false;
         }
@@ -254,7 +257,7 @@ fn history(info: &Info) -> &str {
 fn read_primary(info: &Info) -> Primary {
     let in_sync = info_lines(&info.0).filter(|(name, line)| {
         let has = |part| line.split(',').any(|one| one == part);
-        // Backup tools replicate without a port.
+        // Exclude backup tools, which replicate without a listening port.
         name.starts_with("slave")
             && has("state=online")
             && (has("lag=0") || has("lag=1"))

@@ -1,8 +1,10 @@
-//! Decides the stop hook's next step from what the servers report. No I/O and no clock.
+//! Decides the next step of the stop hook (`failover --before-stop`) from what the servers report. This module does no
+//! I/O and reads no clock.
 //!
-//! The hooks of a shard can run at the same time, and do not talk to each other. They take turns by the primary's
-//! clock: each second belongs to one replica, which may leave only at its start, and a failover begins only in its
-//! middle. So each hook sees the effect of the previous one before it acts.
+//! Several servers of a shard can run their hooks at the same time, and the hooks do not communicate. Instead they take
+//! turns, using the primary's clock. Each second is assigned to one replica, which may stop only at the start of that
+//! second. The primary may begin a failover only in the middle of a second. So each hook sees the effect of the
+//! previous one before it acts.
 
 #[cfg(test)]
 mod tests;
@@ -15,7 +17,7 @@ const REPLICA_TURN_MS: Range<u64> = 0..250;
 const PRIMARY_TURN_MS: Range<u64> = 450..700;
 const TIME_FOR_CHECKS: Duration = Duration::from_secs(3);
 
-/// The shard at one moment.
+/// The state of the shard, as seen in one poll of its servers and Sentinels.
 pub(super) struct Report {
     /// The role of the server that is stopping.
     pub(super) role: Role,
@@ -23,9 +25,9 @@ pub(super) struct Report {
     pub(super) needed: usize,
     /// The number of replicas in the shard, including those that are down.
     pub(super) known: usize,
-    /// `None` if no primary replies.
+    /// The primary's state, or `None` if no primary replied.
     pub(super) primary: Option<Primary>,
-    /// The other replicas that reply.
+    /// The replicas that replied, excluding the server that is stopping.
     pub(super) replicas: Vec<Replica>,
     pub(super) layout: Layout,
 }
@@ -33,9 +35,10 @@ pub(super) struct Report {
 pub(super) enum Role {
     Silent,
     Primary,
-    /// Still a primary, but one of its replicas has been promoted.
+    /// The stopping server still acts as a primary, but one of its replicas has been promoted.
     Replaced,
-    /// `rank` is its position among the linked replicas, in an order on which all hooks agree.
+    /// The stopping server is a replica. `rank` is its index among the replicas connected to the primary, and
+    /// determines its turn to stop. Every server's stop hook computes the same order.
     Replica {
         state: Replica,
         rank: usize,
@@ -62,7 +65,7 @@ pub(super) struct Replica {
 pub(super) enum Layout {
     Plain,
     Cluster,
-    /// The Sentinels that reply.
+    /// Sentinel monitors the shard. Holds the state of each Sentinel that replied.
     Sentinels(Vec<Sentinel>),
 }
 
@@ -77,16 +80,17 @@ pub(super) struct Sentinel {
     pub(super) replicas_live: usize,
 }
 
-/// The state that the hook keeps between polls.
+/// The state that `failover --before-stop` keeps between polls.
 #[derive(Default)]
 pub(super) struct Progress {
     /// The time left in which a failover may begin.
     pub(super) time_to_begin: Duration,
     /// How long a cluster may still refuse to vote for a failover.
     pub(super) time_to_vote: Duration,
-    /// How long the shard has had the same replicas and no obstacle.
+    /// For how long the number of connected replicas has been unchanged, with no [`Obstacle`] other than `RecentVote`.
     pub(super) steady_for: Duration,
-    /// Whether the server has been the primary or a linked replica during this run.
+    /// Whether the stopping server has been the primary, or a replica connected to it, at any time since this command
+    /// started.
     pub(super) has_served: bool,
     pub(super) is_checked: bool,
 }
@@ -96,7 +100,7 @@ pub(super) enum Step {
     Stop,
     Wait(Obstacle),
     AwaitTurn,
-    /// Run the checks of a failover.
+    /// Run the checks that precede a failover.
     Check,
     HandOver,
     GiveUp(Obstacle),
@@ -125,12 +129,14 @@ pub(super) enum Obstacle {
 }
 
 impl Obstacle {
-    /// How long this obstacle may last before the hook gives up.
+    /// How long `failover --before-stop` waits for this obstacle to clear before it gives up.
     pub(super) fn patience(self) -> Duration {
         match self {
-            // A failover closes connections, and has a moment without a primary.
+            // These are normal for a moment during a failover, which closes connections and briefly leaves the shard
+            // without a primary.
             Self::NoReply | Self::NoPrimary => Duration::from_secs(2),
-            // A new primary is quiet until its proof arrives, and a replica is silent during its final save.
+            // These can clear within seconds. A new primary pauses grants only until it gets the old primary's
+            // `LOCK.QUIET PROOF`, and a stopping replica is unresponsive only during its final save.
             // An isolated primary refuses renewals, so a longer wait would let leases expire.
             Self::LongQuiet | Self::FrozenReplica | Self::NoSentinel | Self::Isolated => {
                 Duration::from_secs(8)
@@ -203,7 +209,7 @@ pub(super) fn next_step(report: &Report, progress: &Progress) -> Step {
     match (&report.role, &report.primary) {
         (Role::Primary, Some(primary)) => as_primary(report, primary, progress),
         (Role::Replica { state, rank }, _) => as_replica(report, *state, *rank, progress),
-        // Stop at once: every write that a replaced primary still accepts will be lost.
+        // Give up, so that the server stops at once. Every write that a replaced primary still accepts will be lost.
         (Role::Replaced, _) => Step::GiveUp(Obstacle::Replaced),
         (Role::Silent | Role::Primary, _) => Step::Wait(Obstacle::NoReply),
     }
@@ -211,7 +217,8 @@ pub(super) fn next_step(report: &Report, progress: &Progress) -> Step {
 
 fn as_primary(report: &Report, primary: &Primary, progress: &Progress) -> Step {
     let is_replacing = |one: &Sentinel| one.names_primary && one.is_failing_over;
-    // The replicas get a whole round of turns first, so that no stopping server is promoted.
+    // Before a failover, wait one second per replica. Each replica that is also shutting down then gets its turn to
+    // stop, and so is not promoted.
     let round = Duration::from_secs(primary.connected as u64);
     if matches!(report.layout, Layout::Plain) {
         Step::GiveUp(Obstacle::ClientsWouldStay)
@@ -242,7 +249,8 @@ fn obstacle_to_failover(
     // Sentinel may promote any replica whose priority is not 0.
     let candidates = || report.replicas.iter().filter(|one| one.is_candidate);
     let is_stale = |one: &Sentinel| one.replicas_live < one.replicas_up.max(candidates().count());
-    // The successor has to meet `min-replicas-to-write` without this server, if the shard is large enough.
+    // Require one more replica than `min-replicas-to-write`, if the shard has that many. One of them will be promoted,
+    // and must still have enough replicas after this server has stopped.
     let wanted = report.known.min(report.needed + 1);
     Some(if primary.quiet > progress.time_to_begin {
         Obstacle::LongQuiet
@@ -267,8 +275,8 @@ fn obstacle_to_failover(
     } else if !progress.time_to_vote.is_zero()
         && progress.time_to_vote + TIME_FOR_CHECKS < progress.time_to_begin
     {
-        // `time_to_vote` is only an estimate. If there is no time to wait for it, try the failover
-        // anyway.
+        // Wait until the cluster will vote for a failover again, but only if there is enough time. Otherwise try the
+        // failover anyway, since `time_to_vote` is only an estimate.
         Obstacle::RecentVote
     } else {
         return None;

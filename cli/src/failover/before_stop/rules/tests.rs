@@ -14,7 +14,7 @@ struct Case {
     progress: Progress,
 }
 
-/// A situation, how it differs from a healthy shard, and the right step.
+/// A test case: its description, a function that modifies a healthy shard, and the expected step.
 type Row = (&'static str, fn(&mut Case), Step);
 
 impl Case {
