@@ -285,17 +285,19 @@ on_every_server! {
             .collect();
 
         let (last, stop) = (Mutex::new(0), AtomicBool::new(false));
-        thread::scope(|scope| {
+        // The scope returns the servers, because the clients' last requests still need them.
+        let _servers = thread::scope(|scope| {
             for owner in ["a", "b", "c"] {
                 scope.spawn(|| keep_locking(ports, owner, &last, &stop));
             }
             let [primary, replica] = upgrade(&module_path(), [primary, replica], &libraries);
             let [library, other] = libraries;
-            let [primary, _replica] = upgrade(&version_before(), [primary, replica], &[other, library]);
+            let [primary, replica] = upgrade(&version_before(), [primary, replica], &[other, library]);
             stop.store(true, Ordering::Relaxed);
             for (key, token) in held {
                 assert_eq!(primary.call(("LOCK.RELEASE", &key, "o", "TOKEN", token)), 1, "{key}");
             }
+            [primary, replica]
         });
     }
 
