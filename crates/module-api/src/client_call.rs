@@ -22,8 +22,8 @@ pub enum Called {
     Failed(String),
     /// The command failed without an error message. The caller must still reply.
     Unanswered,
-    /// The command was not run, because it might block, and the script that would prevent blocking could not be
-    /// started. The caller must still reply.
+    /// The command was not run. It might block, so it may run only inside a script, where blocking is forbidden, and no
+    /// script could be started. The caller must still reply.
     MayBlock,
 }
 
@@ -43,8 +43,9 @@ impl<'c> Context<'c> {
     /// Whether the command comes directly from a connection. Scripts and other modules use an internal client, and the
     /// server does not reveal the connection behind it.
     pub fn has_connection(self) -> bool {
-        // Some servers list internal clients among the connections, so looking up the client id is not enough.
-        // `DENY_BLOCKING` outside a transaction also reveals an internal client.
+        // Some servers list internal clients among the connections, so finding the client id does not prove that there
+        // is a connection. Check for signs of an internal client too. One is `DENY_BLOCKING` outside a transaction,
+        // since the server sets that flag for calls from modules.
         let is_internal = self.is_in_script()
             || IS_RUNNING.0.get()
             || self.has_flag(raw::REDISMODULE_CTX_FLAGS_DENY_BLOCKING) && !self.is_in_transaction();

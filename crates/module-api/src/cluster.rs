@@ -18,7 +18,8 @@ const NODE_ID_LEN: usize = 40;
 
 impl Context<'_> {
     /// Subscribes to cluster messages, which arrive as [`Event::ClusterMessage`]. The module must refuse to unload
-    /// afterwards: Redis keeps an unloaded module's receiver, and unregistering one leaves a dangling pointer.
+    /// afterwards, because Redis would keep calling its message callback. Unregistering the callback first is not safe
+    /// either, since that leaves a dangling pointer in the server.
     pub fn listen_to_cluster<M: Module>(self) {
         // SAFETY: the context is valid, and the callback has the expected signature.
         unsafe {

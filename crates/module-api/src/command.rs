@@ -57,7 +57,8 @@ unsafe extern "C" fn handle<M: Module, C: Command<M>>(
             shared.set_timer(ctx);
             outcome
         });
-        // Notifications are safe to send now: the state is no longer borrowed, and no key is open.
+        // Sending a notification runs other modules' handlers, which may change keys or call our commands. That is safe
+        // now, because the state is no longer borrowed and no key is open.
         if notifications::are_pending() && notifications::flush(ctx) {
             with_state::<M, _>(|shared| {
                 shared.has_notifications = true;

@@ -11,7 +11,7 @@ use std::os::unix::fs::MetadataExt;
 use std::sync::OnceLock;
 
 /// The device and inode numbers of the library file at its first load. No other file can get the same numbers while the
-/// library is mapped.
+/// library is mapped, so comparing them at a later load shows whether the file was replaced.
 static FILE: OnceLock<Option<(u64, u64)>> = OnceLock::new();
 
 /// Fails if the library file was replaced since this code was first loaded.

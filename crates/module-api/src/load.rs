@@ -20,8 +20,8 @@ use std::ffi::c_int;
 const OPTIONS: c_int = raw::REDISMODULE_OPTION_NO_IMPLICIT_SIGNAL_MODIFIED.cast_signed();
 
 /// `VALKEYMODULE_OPTIONS_HANDLE_ATOMIC_SLOT_MIGRATION`, which allows atomic slot migrations while this module is
-/// loaded. Valkey pauses writes while a slot changes owner, and emits an event for each key that it then deletes. The
-/// bit does not have this meaning on Redis.
+/// loaded. They are safe for the module, because Valkey pauses writes while a slot changes owner, and emits an event
+/// for each key that it then deletes. The bit does not have this meaning on Redis.
 const VALKEY_OPTIONS: c_int = 1 << 5;
 
 /// Defines the global state, the allocator and the entry points for a type that implements [`Module`]. Use it once per

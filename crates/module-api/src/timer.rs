@@ -116,7 +116,8 @@ impl<M: Module> Timer<M> {
         let by_monotonic = wakeup.monotonic.map(|at| at.saturating_sub(now));
         let first = by_wall.into_iter().chain(by_monotonic).min();
         let wait = first.filter(|_| !wakeup.at_once).unwrap_or(0);
-        // The server does not report when it accepts writes again, so poll at a limited rate.
+        // While writes are paused or refused, due work cannot be done, and no event reports when that ends. So the
+        // timer polls, and waits at least `POLL_US` each time to avoid a busy loop.
         let least = if self.are_writes_refused || ctx.is_paused() {
             POLL_US
         } else {
@@ -132,8 +133,9 @@ impl<M: Module> Timer<M> {
             armed.stop(ctx);
         }
         self.armed = Some(Armed::new::<M>(ctx, now, wait));
-        // Set the precise timer too, unless the delay is zero. A zero-delay server timer that is created from the timer
-        // callback fires a millisecond later, so work that stays due cannot cause a busy loop.
+        // Also set the precise timer, because the server timer alone can fire late. A zero delay uses only the server
+        // timer. If the timer callback itself asks for a zero delay, the server waits a millisecond, so work that stays
+        // due cannot cause a busy loop.
         if wait > 0
             && let Some(precise) = self
                 .precise
@@ -143,8 +145,9 @@ impl<M: Module> Timer<M> {
         }
     }
 
-    /// Makes the pending server timer fire in this event loop iteration, since the server runs timers after file
-    /// events. Firing early is harmless: the callback finds nothing due, and rearms.
+    /// Replaces the pending server timer with one that has no delay. This is called from the precise timer's file
+    /// event. The server runs timers after file events, so the new timer fires in the same event loop iteration. Firing
+    /// early is harmless: the callback finds nothing due, and rearms.
     #[cfg(target_os = "linux")]
     fn fire_now(&mut self) {
         let Some(ctx) = self

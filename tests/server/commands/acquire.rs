@@ -243,7 +243,8 @@ on_every_server! {
                 assert_eq!(server.call(&again), token, "{again}");
                 assert_eq!(server.snapshot(), before, "{again}");
             }
-            // A retry restarts the lease, since the client counts the whole ttl from this request.
+            // A retry restarts the lease, because the client assumes that it has the full ttl from the time it sent the
+            // retry.
             for (again, ttl) in [("ACQUIRE", 200_000), ("RACQUIRE", 300_000)] {
                 let again = format!("LOCK.{again} k o {ttl} REQID {id}");
                 assert_eq!(server.leased("k", ttl, || server.call(&again)), token, "{again}");
@@ -405,7 +406,8 @@ on_every_server! {
         outwait_a_millisecond();
         assert_eq!(server.dbsize(), 5);
         assert!(server.call("LOCK.ACQUIRE ACQUIRE other 100000").as_int() > held[0].as_int());
-        // The previous owner also starts afresh, with a new token and one hold.
+        // `o` held this lock before it expired. Its `LOCK.RACQUIRE` must be a new grant with a new token and one hold,
+        // rather than a re-entry.
         let token = server.call("LOCK.RACQUIRE RACQUIRE o 100000").as_int();
         assert!(token > held[1].as_int());
         assert_eq!(server.call("GET RACQUIRE"), record(token, 1, "o"));
@@ -467,7 +469,8 @@ on_every_server! {
             last = acquire(&server, "k");
             assert!(last > ahead, "{reader}");
         }
-        // After a restart, reading the stored lock `k` again makes new tokens exceed its token.
+        // `k` now stores the token `last`, which is ahead of the clock. After a restart, the re-entry makes the server
+        // read that token, so the next grant on another key must get a higher one.
         server.call("LOCK.RACQUIRE k o 100000");
         let server = server.restart();
         assert_eq!(server.call("LOCK.RACQUIRE k o 100000"), last);
@@ -637,7 +640,7 @@ on_every_server! {
             let (ttl, age) = (info.field("ttl").as_int(), info.field("age").as_int());
             let deadline = server.deadline("k");
             assert!((deadline - latest..=deadline - earliest).contains(&ttl), "{info:?}");
-            // The token is the time of the grant in microseconds.
+            // The token is the time of the grant in microseconds, so the expected `age` can be computed from it.
             let granted = token / 1_000;
             assert!((earliest - granted..=latest - granted).contains(&age), "{info:?}");
             let grant = map(&[

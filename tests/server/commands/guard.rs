@@ -492,8 +492,9 @@ on_every_server! {
             assert_eq!(server.call(asked).to_words(), "lock", "{levels}");
         }
         witness.saw_nothing("nested guards");
-        // The server mistakes a name like `LOCK.GUARD\0x` for `LOCK.GUARD` if both hash to the same bucket, because it
-        // compares names only up to a NUL. The hash seed differs per process, so try many names.
+        // Try to hide a nested guard behind a name like `LOCK.GUARD\0x`. The server compares command names only up to a
+        // NUL, so it takes that name for `LOCK.GUARD` if both hash to the same bucket. The hash seed differs per
+        // process, so try many names. `COMMAND GETKEYS` must still report only the outer lock.
         let mut client = server.raw();
         let commands = (0..6_000).map(|number| {
             let name = format!("LOCK.GUARD\0{number}");
@@ -764,7 +765,8 @@ on_every_server! {
             let reply = client.call(guard("lock", token, command));
             assert_eq!(reply.error_code(), None, "{command}: {reply:?}");
             if command.starts_with("MSET") {
-                // `MSET` has replaced the lock with a plain string, which counts as a foreign lock.
+                // `MSET` has overwritten the lock with a plain string, which counts as a lock held by other software.
+                // So the old token is invalid, but the waiter stays blocked until the key is deleted.
                 assert_eq!(client.call(guard("lock", token, "SET {lock}k w")), not_held());
                 assert_eq!(server.blocked_clients(), 1);
                 assert_eq!(server.call("DEL lock"), 1);
@@ -784,8 +786,8 @@ on_every_server! {
         let mut waiter = server.raw();
         waiter.send(("LOCK.ACQUIRE", "lock", "waiter", LONG, "BLOCK", 0));
         server.wait_for_blocked(1);
-        // The guard runs in the same transaction as the `DEL`, so the module's timer has not yet handed the deleted
-        // lock to the waiter.
+        // Delete the lock and run a guard in one transaction. The module's timer cannot hand the lock to the waiter in
+        // between, but the guard must already reject the old token.
         let replies = server.raw().pipeline([
             "MULTI".to_words(),
             "DEL lock".to_words(),
@@ -883,8 +885,8 @@ on_every_server! {
         let set = vec![b"SET".to_vec(), tagged(&long), b"v".to_vec()];
         assert_eq!(server.call(guard("lock", token, set)), "OK");
         assert_eq!(server.call(("GET", tagged(&long))), "v");
-        // The guard must not look this key up as if it were a subcommand: `COMMAND INFO` splits names at each `|`,
-        // which would stall the server.
+        // Use a key with two million `|` characters. If the guard looked this argument up as a possible subcommand,
+        // `COMMAND INFO` would split it at each `|` and stall the server.
         let bars = tagged(&vec![b'|'; 2_000_000]);
         let set = vec![b"SET".to_vec(), bars.clone(), b"v".to_vec()];
         assert_eq!(server.call(guard("lock", token, set)), "OK");
@@ -1111,8 +1113,8 @@ on_every_server! {
         assert_eq!(server.call(guard("{a}lock", token, "MSET {a}k v {a}l v")), "OK");
         assert_eq!(server.call(guard("{a}lock", token, "PUBLISH c m")), 0);
         let stored = server.snapshot();
-        // The guard checks the slot of only the first key of `LOCK.MRELEASE`. That command checks the slots of its
-        // other keys itself.
+        // The second key of this `LOCK.MRELEASE` is in another slot. The guard checks only the first key, so
+        // `LOCK.MRELEASE` itself must reply `CROSSSLOT`.
         let several = guard("{a}lock", token, "LOCK.MRELEASE 2 {a}k {b}k o");
         assert_eq!(server.call(several).error_code(), Some("CROSSSLOT"));
         for command in ["LOCK.RELEASE {b}k o", "SET {b}k v", "MSET {a}k w {b}k v", "DEL {b}k", "SET away v", "GET {b}k"] {
@@ -1275,7 +1277,8 @@ on_every_server! {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
         server.call("SET {lock}k v");
-        // Subscribe first: newer servers refuse subscriptions when they are out of memory.
+        // Create the witness before lowering `maxmemory`. It subscribes to keyspace events, and newer servers refuse
+        // subscriptions when they are out of memory.
         let mut witness = server.witness();
         assert_eq!(server.call("CONFIG SET maxmemory-policy noeviction maxmemory 1"), "OK");
         for command in ["SET {lock}x v", "LPUSH {lock}x v", "SET lock x", "APPEND {lock}k x"] {

@@ -52,7 +52,8 @@ on_every_server! {
 
     fn a_command_of_another_module_keeps_its_reply_its_limits_and_the_rights_of_its_user(flavour) {
         let (server, token) = with_worker(flavour);
-        // Lua would round a number this large, so an exact reply shows that it did not pass through Lua.
+        // The guard runs another module's command inside a Lua script, but the reply must not pass through Lua. Lua
+        // would round a number this large, so an exact reply proves that it did not.
         server.call(("SET", "{lock}n", i64::MAX - 1));
         let guarded = guard("lock", token, "WORK.PLAIN {lock}n");
         let mut without_scripts = login(&server, "some", "~* +lock.guard +work.plain");

@@ -149,7 +149,8 @@ on_every_server! {
             }
             let started = Instant::now();
             release(&server, &released.join(" "), "a");
-            // Reading all locks on every release would take thousands of times as long.
+            // Compare with the time that acquiring the locks took. If the release of each lock read all the locks that
+            // the waiter wants, releasing would take thousands of times as long.
             assert!(started.elapsed() < 100 * of_taking, "{order}: {:?}", started.elapsed());
             assert!(b.read().as_int() > 0, "{order}");
             release(&server, &keys.join(" "), "b");
@@ -580,7 +581,8 @@ on_every_server! {
         }
         release(&server, "x {x}y", "a");
         assert!(before.read().as_int() > 0);
-        // The others wait for their turn, although `y` and `z` are free.
+        // `b` now holds `x`, so the multi-key request of `m` cannot be granted. `{x}y` and `{x}z` are free, but `m` is
+        // first in their queues, so everybody behind `m` must keep waiting too.
         assert_eq!(server.call("EXISTS {x}y {x}z"), 0);
         for client in [&mut several, &mut behind_x, &mut behind_z, &mut last, &mut reader] {
             assert!(!client.has_reply());
@@ -627,7 +629,8 @@ on_every_server! {
         witness.saw_nothing("the newcomers");
         // A blocking request queues behind the multi-key request.
         let mut second = wait_for_one(&server, "{x}free", "n", "");
-        // A request pipelined right after the release cannot overtake either.
+        // The holder `a` releases `x`, and a new owner `z` requests both locks in the same pipeline. `z` must be
+        // refused, because the release has already granted them to the waiter `m`.
         let turn = ["LOCK.RELEASE x a", "LOCK.ACQUIRE x z 600000", "LOCK.ACQUIRE {x}free z 600000"];
         let replies = newcomer.pipeline(turn);
         assert_eq!(replies, [Reply::Int(1), Reply::NilBulk, Reply::NilBulk]);
@@ -652,7 +655,8 @@ on_every_server! {
         assert!(!c.has_reply());
         let at = token / 1_000 + LONG;
         let writes = stream.writes(&server);
-        // `x` is released first and deleted. Releasing `y` then hands over both locks.
+        // The release frees `x` first. The waiter `b` still lacks `{x}y`, so `x` is just deleted. Freeing `{x}y` then
+        // grants both locks to `b`, with one `SET` each.
         let set = |key: &str| format!("SET {key} lk1:{token}:1:b PXAT {at}");
         assert_eq!(writes.len(), 5, "{writes:?}");
         assert_eq!(writes[..2], ["MULTI", "DEL x"]);
@@ -670,7 +674,8 @@ on_every_server! {
         assert_eq!(server.info_number("lock", "lock_handovers"), 2);
         replica.wait_in_sync_with(&server);
         assert_eq!(server.snapshot(), replica.snapshot());
-        // Not even the same transaction sees the locks free between the two holders.
+        // `b` releases its locks, which grants all three to the waiter `c` in the same step. Even the next commands of
+        // the same transaction must find them held.
         let replies = transaction(
             &server,
             &["LOCK.MRELEASE 2 {x}y x b", "EXISTS x {x}y {x}z", "LOCK.MACQUIRE 1 {x}z d 600000"],
@@ -700,7 +705,8 @@ on_every_server! {
                         let request = format!("{} BLOCK 0", acquire(keys, &owner));
                         assert!(client.call(request).as_int() > 0);
                         for key in keys.split(' ') {
-                            // Two concurrent holders would lose an increment.
+                            // Increment a counter with a separate `GET` and `SET`. If two threads held the lock at
+                            // once, an increment could be lost and the final sum would be too low.
                             let sum = format!("sum:{key}");
                             let seen: i64 = client.call(("GET", &sum)).as_text().parse().unwrap();
                             client.call(("SET", &sum, seen + 1));
@@ -819,8 +825,9 @@ on_every_server! {
             let mut copies = [waiter(&server, request), waiter(&server, request)];
             let mut again = waiter(&server, "LOCK.RACQUIRE x m 600000 BLOCK 0");
             if is_killed {
-                // Kill the multi-key waiter before it gets its reply. Its holds are undone, but the holds of the same
-                // owner's `LOCK.RACQUIRE` requests remain.
+                // The release grants all waiting requests of the owner `m` together. The client that sent
+                // `LOCK.MACQUIRE` is killed before it gets its reply, so its holds are undone. The holds from the
+                // `LOCK.RACQUIRE` requests must remain.
                 let kill = format!("CLIENT KILL ID {}", first_client(&server, "x"));
                 transaction(&server, &["LOCK.RELEASE x a", &kill]);
                 first.wait_until_closed();
@@ -937,7 +944,8 @@ on_every_server! {
         let mut second = wait_for_one(&server, "x", "b", "");
         let pause = ["LOCK.RELEASE x a", "PEXPIRE {x}y 1", "CLIENT PAUSE 100000 WRITE"];
         transaction(&server, &pause);
-        // Let the lease's timer fire during the pause, when it cannot grant anything.
+        // Wait for the 1 ms lease of `{x}y` to run out. The module's timer then fires, but it must not grant anything
+        // while writes are paused.
         assert!(server.raw().call("LOCK.QUEUE {x}y COUNT 5").items().len() == 1);
         let before = server.info_number("server", "uptime_in_seconds");
         wait_until("the lease to be over", || {

@@ -197,7 +197,7 @@ on_every_server! {
         client.call("LOCK.ACQUIRE k b 1 SHARED");
         assert_eq!(server.deadline("k"), deadline);
         outwait(1);
-        // The first command after the expiry already sees the share as gone.
+        // The 1 ms share of `b` has expired. Even the first command after that must list only `a` as a holder.
         assert_eq!(holders(&server, "k"), [b"a"]);
         assert_eq!(server.call("LOCK.RELEASE k b"), 0);
         assert_eq!(server.call("LOCK.RENEW k b 100000"), 0);
@@ -261,7 +261,8 @@ on_every_server! {
             assert_eq!(server.call(("LOCK.RELEASE", "k", "a", "TOKEN", a)), 1);
             assert_eq!(holders(&server, "k"), [b"b"]);
         }
-        // An old token does not end a later share of the same owner.
+        // `a` takes a new share. A duplicate of its earlier release, with the old token, gets 1 again but must not end
+        // the new share.
         share(&server, "a");
         assert_eq!(server.call(("LOCK.RELEASE", "k", "a", "TOKEN", a)), 1);
         assert_eq!(holders(&server, "k"), [b"a", b"b"]);
@@ -377,7 +378,8 @@ on_every_server! {
         assert_eq!(server.call(first).error_code(), Some("ENDED"));
         assert!(server.call("LOCK.ACQUIRE k a 100000 LIMIT 2 REQID s").as_int() > token);
         assert_eq!(members(&server, "k").len(), 7);
-        // A share taken without `REQID` stores no request id.
+        // `a` now takes a share without `REQID`, so no request id is stored. A later request of `a` with an id is
+        // therefore not a retry, and is refused.
         server.call("LOCK.RELEASE k a");
         share(&server, "a");
         let other = "LOCK.ACQUIRE k a 100000 LIMIT 2 REQID t";

@@ -97,8 +97,8 @@ on_every_server! {
 
         for (from, to) in [[(&old, &new); 3], [(&new, &old); 3]].concat() {
             let stopped = nodes.remove(0).shutdown();
-            // With one of three nodes stopped, a grant needs the votes of both others, even if they run different
-            // versions.
+            // With one of three nodes stopped, a grant needs the votes of both others. When those two run different
+            // versions, this checks that the versions work together.
             compete(&nodes, &last);
             let file = stopped.dir().join("server.conf");
             fs::write(&file, fs::read_to_string(&file).unwrap().replace(from, to)).unwrap();

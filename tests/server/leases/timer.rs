@@ -21,7 +21,8 @@ fn expire(server: &Server) {
     else {
         panic!("not two replies");
     };
-    // The server may expire a key in the same millisecond as its deadline.
+    // A token is the time of its grant in microseconds, so the first lease ends 100 ms after `held`. The second grant
+    // may fall in that very millisecond, because the server may already expire the key then.
     let deadline = held.as_int() / 1_000 + 100;
     assert!(granted.as_int() >= deadline * 1_000);
     nobody_waits(server);

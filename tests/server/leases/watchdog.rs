@@ -115,7 +115,8 @@ const LOSSES: [(&str, &[&str]); 12] = [
     ("moved", &["PERSIST moved", "MOVE moved 1"]),
     ("expired", &["PEXPIREAT expired 1"]),
     ("overwritten", &["SET overwritten x"]),
-    // The owner name is the same, but the grant is different.
+    // In the next three cases the key still names the owner `o`, but no longer has the watched token, so the watched
+    // hold counts as lost.
     ("same_owner", &["SET same_owner o"]),
     ("older_grant", &["SET older_grant lk1:5:1:o"]),
     (
@@ -154,7 +155,7 @@ on_every_server! {
         let token_a = bob.call(("LOCK.ACQUIRE", b"a\0\xff", b"\r\n", 50_000, "WATCHDOG")).as_int();
         alice.call("LOCK.ACQUIRE c alice 60000");
         bob.pipeline(["SELECT 7", "LOCK.ACQUIRE b bob 60000 WATCHDOG"]);
-        // Both connections now watch the same hold.
+        // Bob's connection renews Alice's lock `b` under her owner name, so both connections then watch that hold.
         let again = bob.pipeline(["SELECT 0", "LOCK.RENEW b alice 40000 WATCHDOG"]);
         assert_eq!(again[1], 1);
 
@@ -262,7 +263,8 @@ on_every_server! {
                     return false;
                 }
             }
-            // A renewal extends the lease by at most one ttl.
+            // The deadline has advanced by 30 ttls, and one renewal adds at most one ttl, so there must have been at
+            // least 30 renewals.
             assert!(renewals >= 30, "{renewals}");
             assert_eq!(watchdogs(&server), 1);
             assert_eq!(server.call(("LOCK.RELEASE", "k", "o", "TOKEN", token)), 1);
@@ -511,8 +513,9 @@ on_every_server! {
         let mut token = watch(&mut client, "k");
         server.call("DEL k");
         wait_until("the loss", || lost(&server) == 1);
-        // The first round acquires after the watchdog has detected the loss above. The second deletes and acquires in
-        // one pipeline, before the watchdog can notice. Both losses must be counted.
+        // Acquire `k` again in two ways. In the first round, the watchdog has already noticed the `DEL` above. In the
+        // second, `DEL` and the acquire share a pipeline, so the watchdog cannot notice the deletion first. Each
+        // deletion must count as one lost lock, and each new hold must be renewed.
         let acquire = format!("LOCK.ACQUIRE k o {TTL} WATCHDOG");
         for (before, losses) in [("PING", 1), ("DEL k", 2)] {
             let old = token;
@@ -611,12 +614,13 @@ on_every_server! {
         let kill = format!("CLIENT KILL ID {}", waiter.id());
         waiter.send(&request);
         server.wait_for_blocked(1);
-        // The waiter is killed in the transaction that grants it the lock.
+        // One transaction grants the lock to the waiter and kills its connection. The waiter never gets the reply, so
+        // the grant must be undone and no watch may remain.
         let replies = server.raw().pipeline(["MULTI", "LOCK.RELEASE k o", &kill, "EXEC"]);
         assert_eq!(replies[3], Reply::Array(vec![Reply::Int(1), Reply::Int(1)]));
         wait_until("the grant to go back", || server.dbsize() == 0);
         assert_eq!(watchdogs(&server), 0);
-        // The waiter times out or disconnects before any grant.
+        // A waiter that times out or disconnects before it is granted the lock must not start a watch.
         assert!(server.call("LOCK.ACQUIRE k o 600000").as_int() > 0);
         let in_vain = format!("LOCK.ACQUIRE k w {TTL} BLOCK 1 WATCHDOG");
         assert!(server.raw().call(in_vain).is_nil());
@@ -672,7 +676,8 @@ on_every_server! {
         let deadline = server.deadline("k");
         assert!(is_after(waiter(&server, "k").read().as_int(), deadline));
 
-        // The transaction kills its own connection, before or after the acquire.
+        // A transaction kills its own connection, before or after it acquires with `WATCHDOG`. In both orders, the
+        // watch must end with the connection.
         for kill_first in [true, false] {
             server.call("DEL k");
             let mut client = server.raw();
@@ -818,9 +823,9 @@ on_every_server! {
         }
     }
 
-    /// The watchdog does not renew while writes are paused or refused, and resumes afterwards. A write during
-    /// `CLIENT PAUSE` would abort the server. A primary with too few replicas may have been replaced, and the lease may
-    /// have expired on the new primary.
+    /// The watchdog does not renew while writes are paused or refused, and resumes afterwards. During `CLIENT PAUSE`, a
+    /// renewal would abort the server. A primary that refuses writes for lack of replicas must not renew either: a
+    /// failover may have replaced it, and the lease may have expired on the new primary.
     fn nothing_is_renewed_while_the_server_writes_nothing(flavour) {
         const LONGER: i64 = 3_000;
         for (halt, go_on) in HALTS {

@@ -257,7 +257,8 @@ on_every_server! {
         for node in quorum.iter() {
             node.call(("ACL", "SETUSER", "coordinator", "on", format!(">{SECRET}"), "~*", "+@all"));
         }
-        // A majority is enough for a lock, but the test inspects every node.
+        // Wait until the coordinator has logged in to all three nodes. Two would be enough for a grant, but the test
+        // needs the vote request to appear in every node's slow log.
         wait_until("the logins", || {
             *quorum[0].call("LOCK.QINFO k").field("reachable") == 3
         });
@@ -315,7 +316,8 @@ on_every_server! {
         let lines = fs::read_to_string(&file).unwrap();
         let line = lines.lines().find(|line| line.starts_with("quorum.password "));
         assert!(line.is_some_and(|line| line.contains(SECRET)), "{lines}");
-        // `CONFIG REWRITE` creates a new file, which is world-readable unless the umask prevents it.
+        // `CONFIG REWRITE` replaces the file with a new one of mode 0644, reduced by the umask. Create another file to
+        // find out which bits the umask allows.
         let other = server.dir().join("other");
         fs::write(&other, "").unwrap();
         assert_eq!(mode(&file), mode(&other) & 0o644);
@@ -449,7 +451,7 @@ on_every_server! {
         }
         assert_eq!(server.snapshot(), snapshot);
         assert_eq!(server.info_number("lock", "lock_queue_full"), 17 + 4);
-        // The user can still take free locks, and other users can still queue.
+        // `greedy` has reached its limit of waiters, but can still take a free lock. Other users can still queue.
         assert!(greedy.call(("LOCK.ACQUIRE", "flood:3", "x", LONG, "BLOCK", 0)).as_int() > 0);
         other.send(("LOCK.ACQUIRE", "lock:1", "other", LONG, "BLOCK", 0));
         server.wait_for_blocked(4);

@@ -159,7 +159,8 @@ on_every_server! {
             .start();
         for _ in 0..2 {
             server.call("CONFIG REWRITE");
-            // Load arguments are not written as separate settings, so deleting this one line removes the module.
+            // The rewrite must keep the load arguments on the `loadmodule` line, and add no `lock.*` lines. An operator
+            // can then remove the module by deleting that one line.
             let lines = module_lines(server.dir());
             assert!(lines.len() == 1 && lines[0].contains("max-waiters 7"), "{lines:?}");
             server = server.restart();
@@ -285,7 +286,8 @@ on_every_server! {
             .collect();
 
         let (last, stop) = (Mutex::new(0), AtomicBool::new(false));
-        // The scope returns the servers, because the clients' last requests still need them.
+        // Return the servers from the scope, so that they keep running until the client threads have finished their
+        // last requests.
         let _servers = thread::scope(|scope| {
             for owner in ["a", "b", "c"] {
                 scope.spawn(|| keep_locking(ports, owner, &last, &stop));

@@ -227,7 +227,8 @@ on_every_server! {
             fs::write(&users, "").unwrap();
             assert_eq!(forecast(), "yes");
 
-            // Pipeline both commands, so that the server cannot finish the initial AOF rewrite in between.
+            // The doctor must report that a restart is unsafe until the first append-only file is complete. Pipeline
+            // both commands, so that the server cannot finish that file in between.
             let replies = server.raw().pipeline(["CONFIG SET appendonly yes", "LOCK.DOCTOR SETTINGS"]);
             assert_eq!(*replies[1].field("starts-after-rewrite"), "no");
         }

@@ -112,7 +112,8 @@ on_every_server! {
     fn locks_outlive_the_module(flavour) {
         let server = Server::start(flavour);
         let categories = category(&server);
-        // Reload several times, because unloading does not undo everything that a module registered.
+        // Reload several times. The server keeps some of a module's registrations after an unload, and they must not
+        // break the next load.
         for round in 1..=3 {
             fill(&server);
             let token = server.call("LOCK.INFO held").field("token").as_int();

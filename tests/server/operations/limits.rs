@@ -72,7 +72,8 @@ on_every_server! {
             assert!(waiter.read().as_int() > token, "{options}");
             assert_eq!(server.call("LOCK.RELEASE k w"), 1, "{options}");
 
-            // The other module deletes `prey` at once, so each request is granted and leaves the lock free.
+            // The other module deletes the key `prey` as soon as it is written. So each request gets a token, yet the
+            // lock is free again for the next owner.
             let mut last = 0;
             for owner in ["a", "b"] {
                 let token = server.call(format!("LOCK.ACQUIRE prey {owner} 50000 {options}")).as_int();
@@ -102,8 +103,8 @@ on_every_server! {
             assert_eq!(greedy.call(ask(key)), 0, "{key}");
         }
         assert_eq!(greedy.call(ask("d")), full("lock.max-waiters-per-client"));
-        // A retry reuses its queue entry, so it is accepted. `lock.max-waiters-per-client` is counted separately for
-        // other connections.
+        // `greedy` is at its limit, but may still repeat its request for `a`, because a retry reuses the queue entry.
+        // Another connection has its own limit, so it can queue for `d`.
         assert_eq!(greedy.call(ask("a")), 0);
         assert_eq!(server.call(ask("d")), 0);
         // A request that is withdrawn with `QUEUE 0` no longer counts towards the connection's limit.

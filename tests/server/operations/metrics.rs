@@ -480,7 +480,7 @@ fn count_renewals(server: &Server, client: &mut Raw, ledger: &mut Ledger<'_>) {
     wait_until("the loss", || fields(server, "lock")["lost"] == 1);
     let writes = stream.writes(server);
     let renewals = writes.iter().filter(|write| write.matches("PEXPIREAT k *"));
-    // The first renewal is the client's `LOCK.RENEW`.
+    // One `PEXPIREAT` came from the client's own `LOCK.RENEW`. Subtract it to get the watchdog's renewals.
     let renewals = renewals.count() - 1;
     let expected = format!("lost 1, renewals 1, watchdog_renewals {renewals}");
     ledger.counts("a watched hold that is lost", &expected);
@@ -626,8 +626,9 @@ on_every_server! {
         assert_eq!(seen, expected);
     }
 
-    /// Every lease that expires while its lock has a waiter emits `lock.expired` and is counted. Redis 8 may delete a
-    /// key in the same millisecond as its deadline, and `hz 500` makes that happen to many of these keys.
+    /// Every lease that expires while its lock has a waiter emits `lock.expired` and is counted. That must also hold
+    /// when Redis 8 deletes the key in the very millisecond of its deadline. `hz 500` runs active expiry often enough
+    /// for this to happen to many of the keys.
     fn every_lease_that_expires_with_waiters_is_told_and_counted(flavour) {
         const COUNT: i64 = 100;
         let server = Server::build(flavour).config("hz", "500").start();

@@ -73,7 +73,8 @@ on_every_server! {
             .collect();
         let mut figures = figures(&Server::start(flavour));
         figures.retain(|name| !is_deprecated(name));
-        // One pattern selects all buckets of a histogram. The `inf` bucket is also used alone, as the count.
+        // The dashboard selects all buckets of a histogram with one pattern, `<histogram>_le_.*`. It also uses the
+        // `inf` bucket by its full name, as the total count.
         let selector = |name: &String| match name.split_once("_le_") {
             Some((histogram, bound)) if bound != "inf" => format!("{histogram}_le_.*"),
             _ => name.clone(),

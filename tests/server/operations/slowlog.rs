@@ -91,7 +91,8 @@ on_every_server! {
         server.call("LOCK.ACQUIRE k alice 600000");
         server.call("LOCK.ACQUIRE k blocked 1000 BLOCK 1");
         server.call("LOCK.MACQUIRE 2 {k}free k several 1000 BLOCK 1");
-        // With `QUEUE`, the `BLOCK` timeout does not end the wait. Only the withdrawal does.
+        // With `QUEUE`, the request stays queued after its `BLOCK` timeout. So the wait is logged only once, when
+        // `QUEUE 0` withdraws the request.
         server.call("LOCK.ACQUIRE k withdrawn 1000 REQID r QUEUE 60000 BLOCK 1");
         server.call("LOCK.ACQUIRE k withdrawn 1000 REQID r QUEUE 0");
         waiter(&server, "LOCK.ACQUIRE k closed 1000 BLOCK 0").close();
@@ -173,7 +174,7 @@ on_every_server! {
                 client.pipeline([format!("LOCK.ACQUIRE {key} {owner} 600000"), format!("LOCK.RELEASE {key} {owner}")]);
             }
             let memory = server.info("memory");
-            // This field excludes client and replica buffers.
+            // `used_memory_dataset` excludes client and replica buffers, whose growth would look like a leak.
             memory["used_memory_dataset"].parse::<i64>().unwrap()
         };
         let full = memory_after(0..300);

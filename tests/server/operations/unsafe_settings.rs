@@ -39,7 +39,8 @@ on_every_server! {
             assert_eq!(replica.call(command).error_code(), Some("READONLY"), "{command}");
         }
         assert_eq!(replica.call("DEL local"), 1);
-        // Let the event loop run, so that the timer has a chance to grant the lock.
+        // `local` is now free, and `p` is still queued for it. Give the module's timer 200 ms to run. It must not grant
+        // the lock, because this replica now has `lock.max-ttl` set.
         assert!(replica.call("BLPOP nothing 0.2").is_nil());
         assert_eq!(replica.call("EXISTS local"), 0);
         assert_eq!(replica.call("SET data v"), "OK");

@@ -150,7 +150,8 @@ on_every_server! {
         server.call("LOCK.ACQUIRE k a 600000");
         let mut patient = waiter(&server, "LOCK.ACQUIRE k b 600000 BLOCK 0");
         let mut longest = waiter(&server, "LOCK.ACQUIRE k c 600000 BLOCK 9007199254740991");
-        // A later request with a short timeout expires, while these two keep waiting.
+        // The request of `d` times out after 1 ms. That must not end the waits of `b` (no timeout) and `c` (the longest
+        // possible timeout).
         assert_eq!(server.raw().call("LOCK.ACQUIRE k d 600000 BLOCK 1"), Reply::NilBulk);
         assert!(!patient.has_reply());
         assert!(!longest.has_reply());
@@ -255,7 +256,8 @@ on_every_server! {
                     assert!(next.read().as_int() > 0);
                     release_last(&server, "k", "b");
                 }
-                // A blocking request queues behind the existing waiter.
+                // `hasty` frees the lock and requests it with `BLOCK` in one pipeline. `b` was already waiting, so `b`
+                // must get the lock, and `hasty` must queue.
                 server.call("LOCK.ACQUIRE k a 600000");
                 let mut next = waiter(&server, "LOCK.ACQUIRE k b 600000 BLOCK 0");
                 hasty.send_all([free, &format!("{request} BLOCK 0")]);
@@ -276,7 +278,9 @@ on_every_server! {
         let server = Server::start(flavour);
         let mut events = server.events();
         for request in ["LOCK.ACQUIRE k new 600000", "LOCK.RACQUIRE k new 600000"] {
-            // The new request is the first to detect the expiry.
+            // `a` holds the lock and `b` waits. The lease expires during `DEBUG SLEEP`, so the request pipelined behind
+            // the sleep sees the expiry before the module's timer does. That request must be refused, and `b` must get
+            // the lock.
             server.call("LOCK.ACQUIRE k a 600000");
             let mut next = waiter(&server, "LOCK.ACQUIRE k b 600000 BLOCK 0");
             events.so_far();
@@ -286,7 +290,8 @@ on_every_server! {
             let token = next.read().as_int();
             let seen = ["0 lock.renewed k", "0 lock.expired k", "0 lock.handover k"];
             assert_eq!(lock_events(&mut events), seen);
-            // A blocking request queues behind the existing waiter.
+            // Let the lease expire again, now with `c` waiting and `BLOCK` on the new request. `c` must get the lock,
+            // and the new request must queue.
             let mut next = waiter(&server, "LOCK.ACQUIRE k c 600000 BLOCK 0");
             let patient = format!("{request} BLOCK 0");
             hasty.send_all(["LOCK.RENEW k b 1", "DEBUG SLEEP 0.01", &patient]);
@@ -298,7 +303,8 @@ on_every_server! {
             server.call("LOCK.RELEASE k c");
             assert!(hasty.read().as_int() > token);
 
-            // The lease expires at an arbitrary moment during a stream of new requests.
+            // `d` waits, and the lease expires at an arbitrary moment during a stream of new requests. All of them must
+            // be refused, because `d` is first in line.
             let mut next = waiter(&server, "LOCK.ACQUIRE k d 600000 BLOCK 0");
             server.call("LOCK.RENEW k new 5");
             wait_until("the grant", || {
@@ -341,7 +347,8 @@ on_every_server! {
         let release = ["DEBUG SLEEP 0.01", "LOCK.RELEASE k a", "LOCK.RENEW k a 600000"];
         let replies = late.pipeline(["LOCK.ACQUIRE k a 1"].into_iter().chain(release));
         assert_eq!(replies[2..], [Reply::Int(-1), Reply::Int(-1)]);
-        // If there is a waiter, it already holds the lock when the late release runs.
+        // Now `b` is waiting when the lease of `a` expires. The lock goes to `b`, so the late release and renewal by
+        // `a` get 0 (held by another owner).
         server.call("LOCK.ACQUIRE k a 600000");
         let mut next = waiter(&server, "LOCK.ACQUIRE k b 600000 BLOCK 0");
         let replies = late.pipeline(["PEXPIRE k 1"].into_iter().chain(release));
@@ -421,7 +428,8 @@ on_every_server! {
     fn a_request_that_waits_twice_has_one_hold(flavour) {
         let server = Server::start(flavour);
         let mut stream = server.replication_stream();
-        // `killed` lists which of the two connections are killed between the grant and its reply.
+        // Two connections wait with the same `REQID`. `killed` lists those that are killed after the grant but before
+        // its reply. The grant must be undone only if both are killed.
         for (id, killed) in [&[][..], &[0], &[1], &[0, 1], &[1, 0]].into_iter().enumerate() {
             let request = &format!("LOCK.RACQUIRE k b 600000 BLOCK 0 REQID {id}");
             let before = server.info_number("lock", "lock_undelivered_grants");
@@ -503,7 +511,7 @@ on_every_server! {
         server.call("LOCK.RELEASE k a");
         let token = waiting[0].read().as_int();
         assert_eq!(waiting[3].read(), token);
-        // The lease is the longer of the ttls that the two re-entrant requests asked for.
+        // Both `LOCK.RACQUIRE` requests of `b` were granted in one write, with two holds and the longer of their ttls.
         let write = format!("SET k lk1:{token}:2:b PXAT {}", token / 1_000 + 900_000);
         assert_eq!(stream.writes(&server), [write.as_str()]);
         // A non-reentrant request stays queued, even if its owner now holds the lock.
@@ -517,7 +525,8 @@ on_every_server! {
         assert!(waiting[2].read().as_int() > token);
         release_last(&server, "k", "b");
 
-        // If one of the two clients is killed before it gets its reply, only its own hold is undone.
+        // Two clients of the owner `b` wait with `LOCK.RACQUIRE`, and are granted together. One is killed before it
+        // gets its reply, so its hold is undone. The other client's hold must remain.
         for killed in [0, 1] {
             server.call("LOCK.ACQUIRE k a 600000");
             let mut waiting = [requests[0], requests[3]].map(|request| waiter(&server, request));
@@ -662,8 +671,8 @@ on_every_server! {
             let (snapshot, mut written_to) = (server.snapshot(), 0);
             let record = &snapshot.get(databases[place], "k").expect("a lock").value;
             assert_eq!(*record, format!("lk1:{token}:1:b").as_str());
-            // `until_marker` wrote its previous marker in database 0, so that database is selected until the stream has
-            // a `SELECT`.
+            // Check that the grant is replicated in the lock's database. `written_to` follows the stream's `SELECT`
+            // commands. It starts at 0, because the previous `until_marker` call wrote to database 0.
             for command in stream.until_marker(&server) {
                 match command.text(0) {
                     "SELECT" => written_to = command.int(1),
@@ -753,7 +762,8 @@ on_every_server! {
         let mut watching = server.raw();
         watching.pipeline(["WATCH k", "MULTI", "PING"]);
         let mut stream = server.replication_stream();
-        // The lock passes through several waiters before any reply is sent. `c` is killed and gets none.
+        // One transaction passes the lock from `a` to the waiters `b`, `c` and `d`, then deletes it, so that it goes to
+        // `e`. It also kills `c` before any reply is sent. The other three must get rising tokens.
         let kill = format!("CLIENT KILL ID {}", clients(&server, "k")[1]);
         let turn = ["LOCK.RELEASE k a", "LOCK.RELEASE k b", "LOCK.RELEASE k c", "DEL k", &kill];
         let replies = transaction(&mut server.raw(), turn);
@@ -863,7 +873,8 @@ on_every_server! {
                 scope.spawn(move || {
                     for _ in 0..ROUNDS {
                         let token = client.call(format!("LOCK.ACQUIRE k t{thread} 600000 BLOCK 0"));
-                        // Two concurrent holders would lose an increment.
+                        // Increment a counter with a separate read and write. If two threads held the lock at once, an
+                        // increment could be lost and the final sum would be too low.
                         let seen = client.call("MGET {k}sum {k}token").to_words();
                         assert!(token.as_int() > seen.int(1));
                         client.call(("MSET", "{k}sum", seen.int(0) + 1, "{k}token", token.as_int()));

@@ -41,7 +41,7 @@ on_every_server! {
                 let reply = b.call(format!("LOCK.{command} x b 600000 BLOCK {timeout}"));
                 assert_eq!(reply, cycle);
             }
-            // A non-blocking request just gets nil.
+            // Without `BLOCK` the request would not wait, so it gets nil rather than `DEADLOCK`.
             assert_eq!(b.call(format!("LOCK.{command} x b 600000")), Reply::NilBulk);
             assert_eq!(events.so_far(), ["0 lock.deadlock x"; 3]);
             assert!(stream.writes(&server).is_empty());
@@ -53,7 +53,7 @@ on_every_server! {
             assert!(!a.has_reply());
             assert_eq!(b.call("LOCK.RELEASE y b"), 1);
             assert!(a.read().as_int() > token);
-            // The cycle is now broken, so the same request can wait.
+            // `a` now holds both locks and waits for nothing, so `b` can wait for `x` without closing a cycle.
             let mut b = waiter(&server, format!("LOCK.{command} x b 600000 BLOCK 0"));
             for lock in ["y", "x"] {
                 assert_eq!(server.call(("LOCK.RELEASE", lock, "a")), 1);
@@ -144,15 +144,16 @@ on_every_server! {
             waiter(&server, "LOCK.ACQUIRE x d 600000 BLOCK 0"),
             waiter(&server, "LOCK.ACQUIRE y d 600000 BLOCK 0"),
         ];
-        // `c` would close a cycle by waiting for `x`. `a` may wait for `w`, which `c` holds, and that request simply
-        // times out.
+        // `a` holds `x` and waits for `c`, so `c` gets `DEADLOCK` when it asks to wait for `x`. `c` then takes the free
+        // lock `w`. Since `c` waits for nothing, `a` may wait for `w`, and simply times out.
         let mut c = server.raw();
         let closing = "LOCK.ACQUIRE x c 600000 BLOCK 0";
         assert_eq!(c.call(closing).error_code(), Some("DEADLOCK"));
         assert_eq!(c.call("LOCK.ACQUIRE w c 600000 BLOCK 0").error_code(), None);
         let mut brief = server.raw();
         assert!(brief.call("LOCK.ACQUIRE w a 600000 BLOCK 1").is_nil());
-        // Killing the waiters for `z` breaks the cycle.
+        // Kill the waiters for `z`, the lock that `c` holds. Nobody waits for `c` any more, so its request for `x` is
+        // now queued instead of getting `DEADLOCK`.
         let [y, _, _, x, y2] = waiting.each_mut();
         assert!(![y, x, y2].into_iter().any(Raw::has_reply));
         for line in server.call("LOCK.QUEUE z").items() {
@@ -256,7 +257,7 @@ on_every_server! {
         for keys in ["x {x}y", "{x}y x"] {
             let reply = server.call(format!("LOCK.MACQUIRE 2 {keys} a 600000 BLOCK 0"));
             assert_eq!(reply, deadlock("a waits for x held by a"));
-            // A non-blocking request just gets nil.
+            // Without `BLOCK` the request would not wait, so it gets nil rather than `DEADLOCK`.
             let reply = server.call(format!("LOCK.MACQUIRE 2 {keys} a 600000"));
             assert_eq!(reply, Reply::NilBulk);
         }
@@ -311,7 +312,8 @@ on_every_server! {
         // Other owners may queue behind `m`, as long as they do not hold a lock that `m` waits for.
         let mut behind = waiter(&server, "LOCK.ACQUIRE x c 600000 BLOCK 0");
         let mut second = waiter(&server, "LOCK.MACQUIRE 2 {x}z x d 600000 BLOCK 0");
-        // The cycle is also found through two queues.
+        // `h` would queue behind `d`, which is queued behind `m`, which waits for the lock that `h` holds. This cycle
+        // through two queues must be found too.
         let reply = server.call("LOCK.ACQUIRE {x}z h 600000 BLOCK 0");
         let cycle = "h waits for {x}z behind d, d waits for x behind m, m waits for {x}y held by h";
         assert_eq!(reply, deadlock(cycle));
@@ -323,8 +325,9 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// A client retries before the server has noticed that its old connection is gone. The first request holds nothing,
-    /// so the two do not form a cycle.
+    /// The owner `a` sends a blocking multi-key request twice, as when a client retries before the server has noticed
+    /// that its old connection is gone. The retry queues behind the first request. That is not a deadlock, because `a`
+    /// holds nothing that the requests ahead of it need.
     fn a_request_that_waits_twice_is_no_cycle(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE x h 600000");
@@ -441,7 +444,8 @@ on_every_server! {
         ];
         let mut writer = waiter(&server, "LOCK.ACQUIRE {x}s w 600000 BLOCK 0");
         assert_eq!(server.call("LOCK.QUEUE {x}s").items().len(), 1);
-        // Let the writer finish first, or the new reader would queue behind it.
+        // Let the writer `w` take and release `{x}s` first. While `w` is queued, the reader `r1` in `requests` would be
+        // refused its share.
         server.call("LOCK.RELEASE {x}s r2");
         assert!(writer.read().as_int() > 0);
         server.call("LOCK.RELEASE {x}s w");
@@ -469,7 +473,8 @@ on_every_server! {
             assert!(server.call(("LOCK.ACQUIRE", "{x}s", owner, 600_000, "LIMIT", 2)).as_int() > 0);
         }
         let mut p1 = waiter(&server, "LOCK.ACQUIRE {x}z p1 600000 BLOCK 0");
-        // An exclusive request waits for all holders.
+        // An exclusive request of `a` would have to wait for both permit holders. One of them, `p1`, is waiting for
+        // `a`, so that request is a deadlock.
         for request in ["LOCK.ACQUIRE {x}s a 600000 BLOCK 0", "LOCK.MACQUIRE 2 {x}s {x}free a 600000 BLOCK 0"] {
             let cycle = deadlock("a waits for {x}s held by p1, p1 waits for {x}z held by a");
             assert_eq!(server.call(request), cycle, "{request}");
@@ -487,7 +492,8 @@ on_every_server! {
     /// A request that waits for owners who are deadlocked among themselves closes no cycle, so it is queued.
     fn a_wait_for_a_cycle_of_others_is_none(flavour) {
         let server = Server::start(flavour);
-        // Create a cycle with `SET`, which bypasses deadlock detection.
+        // `a` holds `x` and waits for `{x}y`, and `b` waits for `x`. `SET` then makes `b` the holder of `{x}y`. That
+        // closes a cycle undetected, because native commands bypass deadlock detection.
         server.call("LOCK.ACQUIRE x a 600000");
         server.call("LOCK.ACQUIRE {x}y c 600000");
         let mut a = waiter(&server, "LOCK.ACQUIRE {x}y a 600000 BLOCK 0");
@@ -549,7 +555,8 @@ on_every_server! {
             })
             .collect();
         server.wait_for_blocked(OWNERS as u64);
-        // The holder of `x` would queue behind requests that all wait for `x`.
+        // `h` holds `x` and now requests `{x}y`. It would queue behind the multi-key requests, which all wait for `h`
+        // to release `x`, so this is a deadlock.
         let reply = server.call("LOCK.ACQUIRE {x}y h 600000 BLOCK 0");
         assert_eq!(reply.error_code(), Some("DEADLOCK"), "{reply:?}");
         assert!(reply.as_text().starts_with("DEADLOCK h waits for {x}y behind o"), "{reply:?}");

@@ -150,8 +150,8 @@ on_every_server! {
         let mut kept = Vec::new();
         for round in 0..400 {
             let mut client = server.raw();
-            // Use a 1 ms lease: once the reply to a grant has been sent, closing the connection does not release the
-            // lock.
+            // A client may close its connection just after its grant was sent, and the lock then stays held. Use a 1 ms
+            // lease, so that such a grant does not hold up the queue.
             client.send(("LOCK.ACQUIRE", "k", round, 1, "BLOCK", 0));
             match round % 5 {
                 0 => kept.push(client),

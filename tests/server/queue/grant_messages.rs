@@ -93,8 +93,8 @@ on_every_server! {
         let mut inbox = subscribe(&server);
         take(&server);
         assert_eq!(server.call(request("b", 30_000)), 0);
-        // The append-only file is written after the whole pipeline. A grant that was published before that write would
-        // arrive ahead of `marker`.
+        // The release grants the lock to `b`, but the server writes the append-only file only after the whole pipeline.
+        // The grant message must wait for that write, so `marker` must arrive first.
         server.raw().pipeline(["LOCK.RELEASE k a", "PUBLISH inbox+grant marker"]);
         assert_eq!(message(&mut inbox), "marker");
         let (token, _) = grant(&mut inbox, "b");

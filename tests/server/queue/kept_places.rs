@@ -28,7 +28,8 @@ on_every_server! {
         leave_in_queue(&server, "third");
         assert_eq!(queue(&server), ["first", "second", "third"]);
         assert_eq!(server.call("LOCK.RELEASE k a"), 1);
-        // The lock is already granted, and a retry on any connection returns the token.
+        // The release granted the lock to `first`, which has no blocked connection. Repeating its request on any
+        // connection returns the token.
         let token = server.raw().call(question("first", "QUEUE 60000")).as_int();
         assert_eq!(*server.call("LOCK.INFO k").field("token"), token);
         assert!(!second.has_reply());
@@ -178,7 +179,8 @@ on_every_server! {
         wait_until("both places", || server.info_number("lock", "lock_waiters") == 2);
         assert_eq!(queue(&server), ["b"]);
         assert_eq!(server.call("LOCK.RELEASE k a"), 1);
-        // The newer request gets the token. The older one gets either the token or 0 (still queued).
+        // Both connections sent the same request. The one that arrived later gets the token. The other gets the token
+        // too, or has already been answered with 0 (still queued).
         let token = server.call(question("b", "")).as_int();
         let replies = clients.map(|mut client| client.read().as_int());
         assert!(replies.contains(&token), "{replies:?}");

@@ -343,7 +343,8 @@ on_every_server! {
             if is_in_time {
                 outwait(time);
             } else {
-                // The short lease expired before it was renewed, and the lock was passed on.
+                // The machine was too slow: the short lease of `a` expired between the two renewals, and the waiter `b`
+                // got the lock. Restore the setup, so that the test can retry with a longer lease.
                 assert!(waiting.read().as_int() > 0);
                 release(&server, "b");
                 client.call("LOCK.ACQUIRE k a 60000 LIMIT 1");
@@ -526,7 +527,8 @@ on_every_server! {
         let mut last = 0;
         for (owner, client) in owners.iter().zip(&mut clients) {
             let mut releases = 0;
-            // Check the holders, since with I/O threads the reply can lag behind the grant.
+            // Release holders until `owner` has the lock. Look at the list of holders rather than for the client's
+            // reply, since with I/O threads the reply can lag behind the grant.
             while let held = holders(&server, "k")
                 && !held.iter().any(|holder| holder == owner.as_bytes())
             {

@@ -143,8 +143,10 @@ const OTHER_TYPES: [&str; 5] = [
     "DEL k;XADD k * f v",
 ];
 
-/// Changes that invalidate the holder's deadline: they extend the lease, replace the lock, or store another type. On
-/// some servers the module notices the new type only when it rechecks at the old deadline.
+/// Commands that change the lock `k`, held by `a`, so that it does not become free at its original deadline. Each comes
+/// with the outcome for a client that waits for `k`. If the lease was extended or the lock replaced, the client keeps
+/// waiting. If `k` now has another type, the client gets `WRONGTYPE`, though on some servers not until the module
+/// rechecks the key at the original deadline.
 const LATER_DEADLINES: [(&str, End); 9] = [
     ("LOCK.RENEW k a 100000", End::Waits),
     ("LOCK.RACQUIRE k a 100000", End::Waits),
@@ -193,7 +195,8 @@ fn commands(server: &Server, line: &str, now: i64) -> Vec<Words> {
 /// with a new request right after the change, which must not overtake the waiter.
 fn check_changes(flavour: Flavour, changes: &[&str], end: End) {
     let server = Server::start(flavour);
-    // Disable active expiry to test the module's own timer, on servers where the module sees TTL changes.
+    // Disable active expiry, so that only the module's own timer can notice that a lease has ended. Servers with the
+    // bug valkey#4024 need active expiry, because the module does not see TTL changes there.
     if !flavour.misleads_clients() {
         assert_eq!(server.call("DEBUG SET-ACTIVE-EXPIRE 0"), "OK");
     }
@@ -247,12 +250,14 @@ fn ends(server: &Server, mut client: Raw, end: End, start: i64, what: &str) {
     }
     let mut earlier = start * 1_000;
     if let End::GrantedAtLapse = end {
-        // A lease lasts through its last millisecond.
+        // The lease lasts through its last millisecond, so the waiter's token (the time of its grant in microseconds)
+        // must be later than the end of that millisecond.
         earlier += (BRIEF + 1) * 1_000 - 1;
     }
     if let End::Waits = end {
         assert!(!client.has_reply(), "{what}");
-        // All tokens come from one clock, so a higher token proves that the grant came after this point.
+        // Take a token from another lock just before freeing `k`. Tokens rise across all locks, so if the waiter's
+        // token is higher, the waiter was not granted before this point.
         earlier = server.call(("LOCK.ACQUIRE", "other", "c", LONG)).as_int();
         assert_eq!(server.call("DEL k"), 1, "{what}");
     }
@@ -332,8 +337,9 @@ on_every_server! {
                 let step = [change, "LOCK.QUEUE k"].map(ToWords::to_words);
                 let replies = Form::Transaction.run(&mut server.raw(), &step);
                 let what = format!("{change}: {replies:?}");
-                // On a slow machine the lease may have expired before the change, and the case is then retried with a
-                // longer ttl. Check that `a` still held the lock and that the waiter is still queued.
+                // The case is valid only if the change ran while `a` still held the lock and the waiter was still
+                // queued. On a slow machine the lease may have expired first, and `with_time_enough` then retries with
+                // a longer ttl.
                 let came_upon_it = match &replies[0] {
                     Reply::Int(number) => *number > 0,
                     reply => !reply.is_nil(),
@@ -463,9 +469,10 @@ on_every_server! {
         assert_eq!(target.snapshot().get(0, "k").unwrap().value, record.get(0, "k").unwrap().value);
     }
 
-    /// Waiters are not granted while writes are paused or refused, but are granted afterwards. A write during
-    /// `CLIENT PAUSE` would abort the server. Expiry is paused too, so an expired key looks free but still exists. A
-    /// primary with too few replicas may have been replaced by another that grants the lock.
+    /// Waiters are not granted while writes are paused or refused, but are granted afterwards. During `CLIENT PAUSE`,
+    /// an expired lock looks free although its key is not deleted yet, and writing a grant would abort the server. A
+    /// primary that refuses writes for lack of replicas must not grant either: a failover may have replaced it, and the
+    /// new primary may grant the same lock.
     fn nothing_is_granted_while_the_server_writes_nothing(flavour) {
         for ((what, commands), (halt, go_on)) in ENDS.into_iter().flat_map(|end| HALTS.map(|halt| (end, halt))) {
             let server = Server::build(flavour).aof().start();
@@ -473,7 +480,8 @@ on_every_server! {
             assert!(server.call("LOCK.ACQUIRE other a 100000").as_int() > 0);
             let (first, id) = waiter_with_id(&server, 1, "k", "b", 0);
             let (second, _) = waiter_with_id(&server, 2, "k", "c", 0);
-            // This waiter's timeout proves that the timer has fired and handled all earlier work.
+            // `alarm` waits for another lock and times out after 300 ms. The module's timer handles both timeouts and
+            // grants, so once `alarm` has its reply, the timer has had its chance to grant `k`.
             let (mut alarm, _) = waiter_with_id(&server, 3, "other", "d", 300);
             let commands = commands.replace("{id}", &id.to_string());
             let is_killed = commands.contains("KILL");
@@ -556,17 +564,21 @@ on_every_server! {
         }
     }
 
-    /// The waiter is granted when a lock command is the first to find the key expired. If the module has missed that a
-    /// lease was shortened, it gets the `expired` event in the middle of its own command.
+    /// The waiter is granted when a lock command is the first to find the key expired. That can happen if the module
+    /// has not noticed that the lease was shortened. The server then sends the `expired` event in the middle of the
+    /// module's own command, and the module must not lose it.
     fn a_waiter_is_granted_when_a_command_finds_that_the_lease_has_expired(flavour) {
         for look in ["LOCK.INFO k", "LOCK.RELEASE k a", "LOCK.ACQUIRE k c 100000", "LOCK.ACQUIRE {k}j d 9 BLOCK 1"] {
             let server = Server::start(flavour);
-            // In a cluster, deadlock detection uses the cached holder and does not open `k`.
+            // The `{k}j` case relies on deadlock detection to open `k` and find it expired. Skip it in a cluster, where
+            // deadlock detection uses the cached holder instead.
             if server.is_whole_cluster() && look.contains("{k}j") {
                 continue;
             }
             assert_eq!(server.call("SET k a"), "OK");
-            // `d` holds a contended lock, so its request for `{k}j` starts a deadlock search, which reaches `k`.
+            // Set up the case in which `d` requests `{k}j`. `e` waits for a lock of `d`, so that request could close a
+            // cycle and starts a deadlock search. The search finds that `b` holds `{k}j` and waits for `k`, so it opens
+            // `k`.
             assert!(server.call("LOCK.ACQUIRE {k}j b 100000").as_int() > 0);
             assert!(server.call("LOCK.ACQUIRE h d 100000").as_int() > 0);
             let mut client = waiter(&server, "b");
@@ -623,7 +635,8 @@ on_every_server! {
         assert_eq!(server.call("DEL k"), 1);
         granted(&server, &mut client, "b");
         nobody_waits(&server);
-        // Repeat without waiters, since some servers cannot unsubscribe a module from events.
+        // Repeat without waiters. Some servers cannot unsubscribe a module from keyspace events, so the bug could still
+        // occur after the last waiter has left.
         move_keys(2);
     }
 

@@ -12,8 +12,9 @@ const HOUR_MS: i64 = 3_600_000;
 on_servers! {
     [redis_7_0, redis_8_8]
 
-    /// A waiter on a slow coordinator does not block the waiter behind it, which uses a healthy one. The slow
-    /// coordinator's round trip of 2.4 s is longer than it ever waits for votes.
+    /// The first waiter uses a slow coordinator, and the second a healthy one. The slow coordinator's round trip of 2.4
+    /// s is longer than it ever waits for votes, so it cannot get the lock. That must not keep the second waiter from
+    /// getting it.
     fn a_slow_coordinator_keeps_the_lock_from_nobody(flavour) needs(plaintext) {
         let nodes = [(); 3].map(|()| node(flavour));
         let relays = nodes.each_ref().map(|node| Relay::to(node.port()));

@@ -39,8 +39,9 @@ fn coordinator_with_tls(flavour: Flavour, nodes: &str, dir: &TempDir, name: &str
 }
 
 on_every_server! {
-    /// Waiters switch to the new list when `quorum.nodes` changes, and keep their order. The lock ends up free on the
-    /// removed nodes, so a waiter that still used the old list would wrongly be granted.
+    /// Waiters switch to the new list when `quorum.nodes` changes, and keep their order. The test moves a held lock
+    /// from nodes 0-2 to nodes 2-4, then deletes it on nodes 0 and 1. Those two are a majority of the old list, so a
+    /// waiter that still used that list would wrongly be granted.
     fn waiters_follow_the_nodes_and_keep_their_order(flavour) {
         let nodes = [(); 5].map(|()| node(flavour));
         let [holders, waiters] = [(); 2].map(|()| {

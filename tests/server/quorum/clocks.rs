@@ -54,7 +54,8 @@ on_every_server! {
         wait_until("the key to expire", || quorum[0].call("EXISTS k") == 0);
         assert!(ask(&quorum[0], "x").is_nil());
         assert_eq!(held(&quorum[0], "o"), None);
-        // The key is gone, so there is nothing to release.
+        // The key has expired, so the release finds no lock and replies -1. Recreate the key, so that `DEL` has
+        // something to delete. That deletion makes the node forget its vote for `o`.
         assert_eq!(quorum[0].call(("LOCK.QRELEASE", "k", "o", "TOKEN", token)), -1);
         assert_eq!(quorum[0].call("SET k anything"), "OK");
         assert_eq!(quorum[0].call("DEL k"), 1);

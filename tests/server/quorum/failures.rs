@@ -34,7 +34,8 @@ fn in_time(mut call: impl FnMut() -> Reply) -> Reply {
 /// Returns false if the other nodes exceeded `timeout`.
 fn release_past_a_slow_node(flavour: Flavour, timeout: &str, has_token: bool) -> bool {
     let quorum = Quorum::start(flavour, 5);
-    // Make the slow node vote with a higher token than the others.
+    // Node 4 will be the suspended one. Give it a token 9 s in the future, so that its late vote has a higher token
+    // than the votes of the others.
     let ahead = testkit::unix_micros() + 9_000_000;
     quorum[4].call(("LOCK.NODE", "VOTE", "k", "o", LONG, ahead, 7));
     quorum[4].call("LOCK.NODE UNVOTE k o 7");
@@ -66,7 +67,8 @@ fn release_past_a_slow_node(flavour: Flavour, timeout: &str, has_token: bool) ->
     assert_eq!(released, 1);
     wait_free(&quorum[..4]);
     if timeout == short() {
-        // Once `LOCK.QINFO` has timed out on the slow node, all earlier requests have too.
+        // Wait until `LOCK.QINFO` times out on the suspended node. The earlier requests to that node have then timed
+        // out too, so it resumes only after they were given up.
         wait_until("all but the slow node to be reachable", || {
             quorum[1].call("LOCK.QINFO k").field("reachable") == 4
         });
@@ -101,7 +103,8 @@ on_every_server! {
         wait_held(&quorum, "p", second);
         quorum.set("quorum.node-timeout", &short());
         quorum.kill_last();
-        // The remaining nodes keep the lock, but are too few to confirm it.
+        // Fewer than a majority of the nodes are still running, so the renewal gets `NOQUORUM`. Those nodes must keep
+        // the lock nevertheless.
         no_quorum(&quorum[0].call(("LOCK.QRENEW", "k", "p", LONG)));
         wait_held(&quorum, "p", second);
         for node in quorum.iter() {
@@ -123,8 +126,8 @@ on_every_server! {
         quorum.kill_last();
         no_quorum(&ask(&quorum[0], "o"));
         wait_free(&quorum);
-        // The remaining half of the nodes do not have the lock, so no majority can have it. The reply is therefore -1
-        // rather than `NOQUORUM`.
+        // Two of the four nodes are running, and neither has the lock. The two dead nodes are not a majority, so the
+        // lock cannot be held. The reply is therefore -1 (free) rather than `NOQUORUM`.
         assert_eq!(in_time(|| quorum[1].call(("LOCK.QRENEW", "k", "o", LONG))), -1);
         assert_eq!(in_time(|| quorum[1].call("LOCK.QRELEASE k o")), -1);
         wait_until("the lock to be free for all who are asked", || {
@@ -139,8 +142,8 @@ on_every_server! {
         wait_held(&quorum, "o", first);
         let gone = quorum.kill_last();
         assert_eq!(quorum[1].call("LOCK.QRELEASE k o"), 1);
-        // The release for the dead node is queued until the next connection attempt. `LOCK.QINFO` replies after that
-        // attempt has failed.
+        // The coordinator keeps the release for the dead node until its next attempt to connect. `LOCK.QINFO` replies
+        // only after that attempt has failed, so the release cannot reach the node when it restarts below.
         assert_eq!(*quorum[1].call("LOCK.QINFO k").field("voting"), 2);
         wait_free(&quorum);
         // The next grant needs the votes of both remaining nodes. The third node then restarts, and still stores the
@@ -151,7 +154,8 @@ on_every_server! {
         assert_eq!(held(&quorum[2], "o"), Some(first));
         assert_eq!(quorum[2].call("LOCK.QRELEASE k o"), 0);
         wait_held(&quorum[..2], "p", second);
-        // With the stale hold released, a renewal copies the current hold to the node.
+        // The release above removed the stale lock of `o` from the restarted node. A renewal by the current holder `p`
+        // must now copy its lock to that node.
         wait_until("the node to have what the others have", || {
             quorum[0].call(("LOCK.QRENEW", "k", "p", LONG)).as_int() > 0
                 && held(&quorum[2], "p") == Some(second)
@@ -266,7 +270,8 @@ on_every_server! {
         assert_eq!(quorum[4].call(("LOCK.QRENEW", "k", "o", LONG)), 0);
         assert_eq!(quorum[4].call(("LOCK.QRELEASE", "k", "o", "TOKEN", token)), 0);
         wait_held(&quorum[..3], "x", next);
-        // The reply can arrive before the last nodes have processed the release.
+        // The old holder's release still removes its lock from nodes 3 and 4. Wait for that, since the coordinator can
+        // reply before those nodes have processed the release.
         wait_free(&quorum[3..]);
     }
 
@@ -296,7 +301,8 @@ on_every_server! {
         wait_held(&quorum, first.0, first.1);
 
         assert_eq!(quorum[2].call("LOCK.QRELEASE k released"), 1);
-        // After this local release, the share of `evicted` remains on only one node, which is not a majority.
+        // Node 1 lost the share of `evicted` in the `DEL` above. Remove it from node 0 too. Only node 2 then has it,
+        // which is not a majority, so its renewal must fail.
         assert_eq!(quorum[0].call("LOCK.RELEASE k evicted"), 1);
         assert_eq!([renew(released), renew(evicted)], [-1, -1]);
 
@@ -326,7 +332,8 @@ on_every_server! {
         for round in 0..10 {
             let slow = [quorum[round % 5].pause(), quorum[(round + 2) % 5].pause()];
             let node = &quorum[(round + 1) % 5];
-            // Block, since resumed nodes may still be processing the previous round.
+            // Use `BLOCK`, because nodes that have just resumed may not have processed the previous round's release
+            // yet, and would refuse the request.
             let owner = format!("o{round}");
             let grant = node.call(("LOCK.QACQUIRE", "k", &owner, LONG, "BLOCK", 0));
             let token = token(&grant);

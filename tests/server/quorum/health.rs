@@ -72,7 +72,8 @@ on_every_server! {
     }
 
     /// A blocking request fails with the cause if the nodes reject it permanently, for example with `WRONGTYPE`. One of
-    /// three nodes is down, so the first error already rules out a majority before the other live node replies.
+    /// three nodes is down here, so the first error already rules out a majority before the other live node replies.
+    /// The coordinator must still recognize that the failure is permanent, rather than retry for ever.
     fn nobody_waits_for_what_no_majority_will_ever_grant(flavour) {
         let mut nodes = Vec::from([(); 3].map(|()| node(flavour)));
         let all = listed(&nodes);

@@ -159,7 +159,8 @@ on_every_server! {
     fn renewals_and_releases_tell_who_holds(flavour) {
         let quorum = Quorum::start(flavour, 3);
         let renew = |owner: &str| quorum[1].call(("LOCK.QRENEW", "k", owner, LONG));
-        // Use a different owner than below, since this release may reach the last node after the next grant.
+        // Renew and release a free lock as the owner `first`. The release may reach the slowest node after the grant to
+        // `o` below, so with the same owner name it could remove that grant.
         assert_eq!(renew("first"), -1);
         assert_eq!(quorum[2].call("LOCK.QRELEASE k first"), -1);
         let token = take(&quorum[0], "o");

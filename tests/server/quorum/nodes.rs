@@ -98,8 +98,8 @@ on_every_server! {
             // If the proposed token is too low, the node votes with one above the last token of this lock.
             node.call("DEL k");
             assert_eq!(vote(&node, "o", LONG, token - 5, 8, mode), token + 1, "{mode}");
-            // The voted token also exceeds that of an earlier `LOCK.ACQUIRE` on this key, which comes from a sequence
-            // shared by all locks.
+            // A local `LOCK.ACQUIRE` on `k` takes the next token from the sequence that all local locks share. A later
+            // vote on `k` must exceed that token too. A vote on another key may still use the low proposal.
             node.call("DEL k");
             let third = node.call("LOCK.ACQUIRE k o 100000").as_int();
             assert_eq!(third, token + 2, "{mode}");
@@ -173,7 +173,8 @@ on_every_server! {
         let second = vote(&node, "b", LONG, 5, 2, "SHARED").as_int();
         assert_eq!(second, first + 1);
         assert_eq!(holders(&node, "k"), [b"a", b"b"]);
-        // `SETTLE` can give two shares the same token. Each still has its own members in the sorted set.
+        // `SETTLE` gives the share of `b` the same token as that of `a`. The shares must stay separate, so withdrawing
+        // the vote for `a` removes only the members of `a` from the sorted set.
         assert_eq!(settle(&node, "b", 2, second, first, "SHARED"), first);
         assert_eq!(hold(&node, "a").unwrap().0, first);
         assert_eq!(hold(&node, "b").unwrap().0, first);
@@ -212,7 +213,8 @@ on_every_server! {
             let other = if mode.is_empty() { "SHARED" } else { "" };
             assert!(settle(&node, "o", 7, token - 50, token, other).is_nil(), "{mode}");
             assert_eq!(node.snapshot(), stored, "{mode}");
-            // The node remembers the highest token, even after it was replaced by a lower one.
+            // The stored token rose to `token + 50` and was then lowered. The node remembers the highest value, so its
+            // next vote must be `token + 51`.
             node.call("DEL k");
             assert_eq!(vote(&node, "o", LONG, 5, 9, mode), token + 51, "{mode}");
             // `SETTLE` does not grant a free lock.
@@ -253,7 +255,7 @@ on_every_server! {
             assert_eq!(node.call("EXISTS k"), 0, "{mode}");
             assert_eq!(node.call(&unvote), 0, "{mode}");
         }
-        // `UNVOTE` also ends any re-entries.
+        // `o` re-enters the voted lock twice. A single `UNVOTE` must remove all three holds.
         vote(&node, "o", LONG, 5, 9, "");
         node.call(("LOCK.RACQUIRE", "k", "o", LONG));
         node.call(("LOCK.RACQUIRE", "k", "o", LONG));
@@ -345,7 +347,8 @@ on_every_server! {
                         assert!(node.call(relock).is_nil(), "{end}");
                         witness.saw_nothing(&end);
                     } else {
-                        // `END` found no hold, so the node could not record which attempt had ended.
+                        // `END` carries no attempt number, and there was no hold to read it from. So the node does not
+                        // know that this attempt has ended, and accepts its `RELOCK`.
                         assert_eq!(node.call(relock), 5, "{end}");
                         node.call("DEL k");
                     }
@@ -387,8 +390,8 @@ on_every_server! {
                 if mode.is_empty() {
                     assert_eq!(of_other, 0);
                 } else {
-                    // `x` holds no share, but only readers hold the lock. The node replies as for a free lock, so that
-                    // a coordinator could restore a share of `x` here.
+                    // The lock is shared, and `x` is not a holder. The node replies as if it were free, so a
+                    // coordinator can restore `x`'s share.
                     assert!(matches!(of_other.items(), [Reply::Int(-1), Reply::Int(_)]), "{of_other:?}");
                 }
                 witness.saw_nothing("renewals of others");
@@ -461,7 +464,8 @@ on_every_server! {
             for (at, within) in [
                 (now - 2, 1),
                 (0, now - 1),
-                // An `at` in the node's future is refused too. It could have been read from the node before a restart.
+                // `at` is a time that the coordinator read from this node's clock. A value in the future may date from
+                // before a restart of the node, so its age is unknown and the request is refused.
                 (now + LONGER, LONG),
                 (i64::MAX, LONG),
             ] {
@@ -754,7 +758,8 @@ on_every_server! {
         let renewed = node.call(format!("LOCK.NODE EXTEND k o {LONG} TOKEN {}", token + 10));
         assert_eq!(renewed.items()[0], token + 10);
         assert_eq!(node.call("LOCK.NODE UNVOTE k o 7"), 1);
-        // A stored token that the node has read raises its future tokens.
+        // Since its restart, the node has read `token + 10` from the stored lock. Its next vote must exceed that token,
+        // although the lock is now gone.
         assert_eq!(vote(&node, "x", LONG, 5, 8, ""), token + 11);
         assert!(token > before, "the proposal was ahead of the clock");
     }

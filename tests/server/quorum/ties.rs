@@ -103,8 +103,9 @@ on_every_server! {
         assert!(ask(&host, "x").is_nil());
         assert_eq!(host.call("LOCK.QRELEASE k o"), 1);
         wait_free(&nodes);
-        // Check that the refused request of `x` left no entry in a node's queue. Such an entry would block the votes
-        // below for the node timeout of one minute.
+        // Check that the refused request of `x` left no entry in a node's queue, by asking each node to vote for
+        // another owner. A leftover entry would be first in line, and block that vote for the node timeout of one
+        // minute.
         set(&host, "quorum.nodes", "");
         for node in &nodes {
             wait_until("a vote", || {

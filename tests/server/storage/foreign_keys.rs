@@ -225,7 +225,8 @@ on_every_server! {
             }
             server.call("DEL k");
         }
-        // A hash that once had many fields keeps its hash table encoding.
+        // Grow a hash to 2,000 fields and delete all but one. It keeps the hash table encoding, and must count as a
+        // lock just like a small hash.
         let fields: Vec<String> = (0..2_000).map(|field| format!("field:{field}")).collect();
         for field in &fields {
             server.call(("HSET", "k", field, 1));
@@ -235,7 +236,8 @@ on_every_server! {
         assert_eq!(server.call(delete), 1_999);
         assert_held(&server, "k", "hash", b"field:0", 1);
         assert_eq!(server.call("LOCK.RELEASE k field:0"), 1);
-        // A field with its own TTL, on servers that support `HPEXPIRE`.
+        // A hash also counts as a lock if its field has its own TTL. Servers without `HPEXPIRE` reject that command,
+        // and test a plain hash here.
         server.call("HSET k o 2");
         server.call("HPEXPIRE k 100000 FIELDS 1 o");
         assert_held(&server, "k", "hash", b"o", 2);

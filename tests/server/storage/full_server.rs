@@ -10,8 +10,9 @@ struct Full {
 }
 
 impl Full {
-    /// Starts a server at `maxmemory` with the lock `k`, the string `{k}old` and the list `{k}jobs`. The module has
-    /// already detected the shortage and looked up the commands that the tests guard.
+    /// Starts a server at `maxmemory` with the lock `k`, the string `{k}old` and the list `{k}jobs`. The setup runs
+    /// under guards, so that the module has already looked up those commands. It ends with a refused acquire, so that
+    /// the module knows that memory is full.
     fn start(flavour: Flavour) -> Self {
         let server = Server::build(flavour).without_follower().start();
         let mut client = server.raw();
@@ -118,8 +119,9 @@ on_every_server! {
         }
     }
 
-    /// At `maxmemory`, a script that writes after a guarded read is refused only if it starts with `#!lua`. The server
-    /// counts every guard as a write, and raises no `OOM` error after a script's first write.
+    /// At `maxmemory`, a script does a guarded read and then a `SET`. With a `#!lua` header, the server refuses the
+    /// whole script in advance. Without one, the `SET` succeeds: the server counts the guard as a write, and raises no
+    /// `OOM` error after a script's first write.
     fn a_script_that_begins_with_a_guarded_read_is_refused_only_if_it_declares_its_writes(flavour) {
         let mut full = Full::start(flavour);
         let commands = [&*full.guard("GET {k}old"), "SET {k}new v"];
@@ -159,9 +161,9 @@ on_every_server! {
         }
     }
 
-    /// At `maxmemory`, a slow script that has already written can still run a guarded write. Meanwhile the server reads
-    /// another client's `EVAL` and rejects it with `BUSY`. The module must not mistake that for the start of a new
-    /// script.
+    /// At `maxmemory`, a script that has already written may still run a guarded write. Here another client sends
+    /// `EVAL` between the two writes, and gets `BUSY`. If the module took that `EVAL` for the start of a new script, it
+    /// would forget the first write and refuse the guarded one.
     fn a_script_of_another_client_does_not_hide_the_write_of_a_slow_one(flavour) {
         let mut full = Full::start(flavour);
         assert_eq!(full.server.call("CONFIG SET busy-reply-threshold 1"), "OK");

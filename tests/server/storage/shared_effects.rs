@@ -290,7 +290,8 @@ on_every_server! {
         // First case: `c` gets the permit that `a` releases.
         hand_over(&server, "a", [&mut client]);
         let mut seen = shown(&onlooker.stream.writes(&server));
-        // The key's deadline changes only if the released share had the longest lease.
+        // Ignore `PEXPIREAT`. It is replicated only if the latest deadline among the shares changes, which this test
+        // does not check.
         seen.retain(|command| !command.starts_with("PEXPIREAT"));
         let writes = ["ZREM k t:a o:a", "ZADD k $o:c o:c $t:c t:c"];
         let writes = writes.map(|write| fill(&server, write));
@@ -300,8 +301,9 @@ on_every_server! {
         assert_eq!(seen, ["lock.released", "zrem", "zadd", "lock.handover"]);
         // Second case: `d` gets the permit when the lease of `c` expires.
         let mut client = waiter(&server, "LOCK.ACQUIRE k d 100000 BLOCK 0 LIMIT 2");
-        // The 20 ms lease below may expire before the test can discard the effects of its renewal. So count the writes
-        // and events of a long renewal first, and skip that many later.
+        // The test shortens the lease to 20 ms with `LOCK.RENEW`, and wants to see only the effects of the expiry. They
+        // may follow the renewal's own effects too quickly to be read separately. So first count the writes and events
+        // that a renewal causes, using a long ttl, and later skip that many.
         onlooker.skip();
         server.call("LOCK.RENEW k c 50000");
         let renewal_writes = onlooker.stream.writes(&server).len();
@@ -366,7 +368,8 @@ on_every_server! {
         outwait(1);
         replica.wait_in_sync_with(&primary);
         let stored = replica.snapshot();
-        // The expired share is hidden, but stays in the set until the primary removes it.
+        // The share of `c` has expired. The replica must not list `c` as a holder, but must leave it in the sorted set
+        // until the primary removes it.
         assert_eq!(holders(&replica, "k"), [b"a", b"b"]);
         for command in [
             "LOCK.ACQUIRE k d 1 SHARED", "LOCK.ACQUIRE k d 1 LIMIT 9 BLOCK 0",

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-/// The maximum number of entries in `snapshot_clients`, the connections that asked only for an RDB snapshot. A limit is
-/// needed because the command filter does not see disconnects.
+/// The maximum number of entries in `snapshot_clients`, the connections that asked only for an RDB snapshot. The
+/// command filter does not see disconnects, so without a limit the entries of closed connections would accumulate.
 const MAX_SNAPSHOT_CLIENTS: usize = 1_000;
 
 /// The commands of the replication handshake.
@@ -90,8 +90,9 @@ impl Handshakes {
     ) -> Option<Request> {
         let earlier = self.settle(&calls);
         let pending = match command {
-            // Ignore `SYNC` if the server gives no client id. It cannot be matched with an earlier `REPLCONF rdb-only`,
-            // so each backup by `redis-cli --rdb` would count as a replica.
+            // `redis-cli --rdb` takes a backup by sending `REPLCONF rdb-only` and then `SYNC`. If the server gives no
+            // client id, the two commands cannot be matched, and every backup would count as a replica. So ignore
+            // `SYNC` in that case.
             Command::Sync if client.is_none() => None,
             Command::Psync | Command::Sync => self.sync(command, arguments, client),
             Command::Replconf => client.and_then(|client| self.replconf(arguments, client)),
@@ -101,8 +102,9 @@ impl Handshakes {
     }
 
     fn sync(&self, command: Command, arguments: &[&[u8]], client: Option<u64>) -> Option<Pending> {
-        // Ignore a connection that only wants a snapshot. That includes one that sends `SYNC` after the ACL denied its
-        // `REPLCONF rdb-only`: backup tools do so, but real replicas never do.
+        // A connection that sent `REPLCONF rdb-only 1` is not a replica if the server accepted that option
+        // (`has_agreed`). If the ACL denied the option and the connection goes on to send `SYNC`, it is not a replica
+        // either: backup tools do that, but real replicas never do.
         let has_agreed = client.and_then(|client| self.snapshot_clients.get(&client));
         if has_agreed.is_some_and(|&has_agreed| has_agreed || command == Command::Sync) {
             return None;
