@@ -72,8 +72,8 @@ impl Guardable {
         if name.eq_ignore_ascii_case(GUARD) {
             return refuse("guards can't be nested");
         }
-        // Reject names that contain `|` or NUL. The server compares names only up to a NUL, so it would find `SET` for
-        // "set\0" whenever their hashes collide.
+        // Reject names that contain `|` (see `has_separator`) or NUL. The server hashes the whole name but compares it
+        // only up to a NUL, so looking up "set\0" would unpredictably find `SET`, whenever their hashes collide.
         if has_separator(name) || name.contains(&0) {
             return Err(Error::UnknownCommand(Printable::new(name)));
         }
@@ -123,7 +123,8 @@ impl Guardable {
             }
             self.0.insert(known_as.clone(), guarded);
         } else if first.is_some_and(|first| first.contains(&0)) {
-            // The server compares only up to the NUL, so it might run a subcommand that we have not checked.
+            // The subcommand contains a NUL, and `COMMAND INFO` did not find it. The server compares names only up to a
+            // NUL, so it might still match and run a real subcommand whose flags we have not checked.
             return refuse("its subcommand is unknown");
         }
         Ok(guarded)

@@ -14,8 +14,8 @@ use module_api::{Context, Filter, Incoming, Memory, Module, info_numbers};
 use std::marker::PhantomData;
 
 /// Commands that write no application data. When memory is full, the `LOCK.GUARD` commands of a transaction are refused
-/// only if all its other commands are in this list. Releases are not listed, since a client that has released its lock
-/// could not retry the refused write.
+/// only if all its other commands are in this list, because the transaction would otherwise be half applied. Releases
+/// are not listed: the release would succeed, and without its lock the client could not retry the refused write.
 const HARMLESS: [&[u8]; 3] = [b"EXEC", b"LOCK.RENEW", b"LOCK.MRENEW"];
 
 /// The maximum number of tracked transactions. A limit is needed because disconnected clients leave their entries
@@ -111,8 +111,9 @@ impl<M: Module> FullServer<M> {
             }
             return Ok(Memory::Ignored);
         }
-        // In a script, apply the memory check only if memory is full and the script has not written yet. If memory is
-        // not full, the script itself may have freed some by writing, and then it must be allowed to finish.
+        // A script must not be aborted after its first write, so check it only if memory is full and it has not written
+        // yet. Skip the check even if memory is not full now: the script may have started on a full server and freed
+        // memory by writing, and must then be allowed to finish.
         let is_checked =
             !ctx.is_in_script() || self.is_full(ctx, key) && !self.may_have_written(ctx);
         Ok(if is_checked {

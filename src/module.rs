@@ -199,7 +199,8 @@ impl Locks {
     ///
     /// One batch per call would not be enough: the timer fires less often on a busy server, and renewals would be late.
     fn run_engine(&mut self, ctx: Context<'_>, mut now: Now) -> bool {
-        // The replication offset must not change during a pause, so write nothing. Leases still expire.
+        // While writes are paused, as by `CLIENT PAUSE` or a failover, the replication offset must not change. So the
+        // engine gets read-only access to the keys. Leases still expire meanwhile.
         let mut keys = if ctx.is_paused() {
             self.engine
                 .waits
@@ -207,8 +208,8 @@ impl Locks {
                 .writes_paused(now.monotonic.as_millis());
             Keys::read_only(ctx)
         } else if self.leaves_locks_to_primary(ctx) {
-            // A writable replica can still have waiters from before `lock.max-ttl` was set. They must not be granted
-            // locks.
+            // This is a replica with `lock.max-ttl`, so only its primary may grant locks. If it is writable, it can
+            // still have waiters from before that setting was made. Read-only access keeps them from being granted.
             Keys::read_only(ctx)
         } else {
             Keys::new(ctx)

@@ -144,8 +144,9 @@ impl Command<Locks> for Relock {
     );
 
     fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
-        // In this command `at` is a wall clock time, so shorten `within` by the time elapsed since then. The wall clock
-        // can be set back, so a difference in either direction counts as elapsed time.
+        // The lock may be restored only for `within` ms after `at`. This command gives `at` on the wall clock, but
+        // `Window` uses the monotonic clock. So start the window now, and subtract the time that has elapsed since
+        // `at`. The wall clock can be set back, so a difference in either direction counts as elapsed time.
         relock::run_with_window(ctx, args, module, |at, within, now| Window {
             at: now.monotonic.as_millis(),
             within: within.saturating_sub(wall_ms(now).abs_diff(at)),

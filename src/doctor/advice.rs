@@ -120,8 +120,9 @@ fn persistence(facts: &Facts) -> Option<String> {
                 .to_owned(),
         );
     }
-    // No AOF is needed with `lock.max-ttl`, which pauses grants after a restart. Replicated servers are advised to set
-    // `lock.max-ttl` anyway, because an AOF cannot make a failover safe.
+    // Skip the advice on the AOF in two cases. With `lock.max-ttl`, a restarted server pauses grants until any lost
+    // locks have expired, so it needs no AOF. A replicated server is advised by `replication` to set `lock.max-ttl`
+    // instead, because an AOF cannot make a failover safe.
     if facts.has_quiet_time || facts.is_replicated() {
         return None;
     }
@@ -186,8 +187,8 @@ fn replication(facts: &Facts) -> Vec<String> {
             facts.remedy(&["replica-read-only yes"])
         ));
     }
-    // A primary and half of its replicas, rounded up, form a majority of the servers. A replica does not know how many
-    // replicas its primary has, so it advises at least 1.
+    // Advise requiring half of the replicas, rounded up, because together with the primary they are a majority of the
+    // servers. If this server is a replica, it does not know how many replicas its primary has, so advise at least 1.
     let half = facts.replicas.div_ceil(2).max(1);
     let enough = format!("min-replicas-to-write {half}");
     if !facts.needs_replicas {

@@ -49,7 +49,8 @@ pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
     let mut running = settings(ctx, locks);
     running.extend(read(ctx, &UNCOMPARED));
     lines.extend(restart::unsaved(&startup, &running, facts.append_only));
-    // A cluster keeps the roles in a file of its own.
+    // Check whether a `replicaof` line would undo a failover at the next restart. Cluster nodes need no check, because
+    // they read their role from the cluster's own configuration file.
     if facts.is_replicated() && !ctx.is_in_cluster() {
         lines.extend(restart::fixed_role(&startup));
     }

@@ -41,8 +41,8 @@ pub(crate) struct Startup {
 impl Startup {
     pub(crate) fn read(ctx: Context<'_>) -> Self {
         let file = ctx.info(c"server", c"config_file").unwrap_or_default();
-        // The server overwrites the memory of its arguments to set the process title. It first points `argv` to copies,
-        // so the options can still be read.
+        // `args_os` works even though the server overwrites its original arguments to set the process title, because
+        // the server first copies them and points `argv` to the copies.
         let arguments = env::args_os().map(|word| word.to_string_lossy().into_owned());
         Self::new(&file, &arguments.collect::<Vec<_>>())
     }
@@ -55,7 +55,8 @@ impl Startup {
         if startup.has_file {
             startup.add_file(Path::new(file), Origin::MainFile);
         }
-        // Only glibc passes the process's arguments to a shared library.
+        // An empty list means that the command line is unavailable: the module is a shared library, and on Linux only
+        // glibc passes the process's arguments to those.
         if arguments.is_empty() {
             startup.unreadable.push("its command line".to_owned());
         }

@@ -61,7 +61,8 @@ fn exclusive<'k>(key: &'k KeyView<'_>, kind: Option<Kind>) -> Result<LockState<'
         None => return Ok(LockState::Free),
         Some(Kind::String) => Hold::of_string(key.string(), deadline(key)),
         Some(Kind::Hash) => key
-            // Read one extra byte, so that a truncated name cannot match a valid owner.
+            // The field's name is the lock's owner. Read one byte more than the longest valid owner, or a longer name
+            // could be truncated to a valid one and match the wrong client.
             .only_field::<{ MAX_OWNER_LEN + 1 }>()
             .and_then(|(owner, count)| Hold::of_hash(owner, &count, deadline(key)))
             .ok_or(Refusal::WrongType)?,

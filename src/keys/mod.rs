@@ -256,7 +256,7 @@ impl Keyspace for Keys<'_> {
             self.accepts_writes = match self.probe_write(lock) {
                 Writable::Yes => Some(true),
                 Writable::NotNow => Some(false),
-                // This result concerns only this key, so do not cache it.
+                // This key has moved to another cluster node. That says nothing about other keys, so cache no result.
                 Writable::NotHere => None,
             };
         }

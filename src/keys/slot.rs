@@ -36,8 +36,9 @@ fn hashed_part(key: &[u8]) -> &[u8] {
 
 /// Checks that this cluster node can serve all keys of a command, since the server checks only the first.
 ///
-/// While a slot migrates, a key that is missing here may be on the other node. An importing node accepts any single key
-/// after `ASKING`, so all keys are checked in one `EXISTS`.
+/// While a slot migrates, a key that is missing here may be on the other node. Checking the keys one by one would not
+/// detect that, because an importing node accepts any single key after `ASKING`. So all keys go into one `EXISTS`,
+/// which the server then refuses if some are missing.
 pub(crate) fn check_served<'k>(
     ctx: Context<'_>,
     keys: impl IntoIterator<Item = &'k [u8]>,

@@ -36,7 +36,8 @@ impl Locks {
         if proof::is_linked(ctx) {
             self.quiet.failover.synced();
         }
-        // The uptime is a difference of whole seconds, so it can be almost one second too high.
+        // The server computes its uptime from timestamps in whole seconds, so it can be almost one second too high.
+        // Subtract a second, so that the pauses cannot end early.
         let uptime = ctx.info(c"server", c"uptime_in_seconds");
         let uptime: u64 = uptime.and_then(|text| text.parse().ok()).unwrap_or(0);
         self.begin_quiet(ctx, uptime.saturating_sub(1).saturating_mul(1_000));
@@ -152,8 +153,8 @@ pub(crate) fn end_quiet(ctx: Context<'_>, locks: &mut Locks) {
 
 /// Fails with `NOVOTE` while this node's voting is paused after a restart or promotion.
 ///
-/// The first call after the pause makes the node's current time the lower bound for new tokens, since the node has
-/// forgotten earlier tokens and a coordinator's clock may be behind.
+/// The first call after the pause also makes the node's current time the lower bound for new tokens. The node may have
+/// forgotten its earlier tokens, and could otherwise accept a lower one from a coordinator whose clock is behind.
 pub(crate) fn check_may_vote(locks: &mut Locks) -> Result<(), Error> {
     locks.quiet.report.is_node = true;
     if locks.votes_left_ms() > 0 {

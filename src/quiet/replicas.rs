@@ -21,7 +21,8 @@ impl Locks {
             let longest = self.engine.max_ttl.longest(now.monotonic.as_millis());
             isolation.review(seen, || timing(ctx, longest), now)
         } else {
-            // On a replica, `Failover::demoted` resets `isolation` instead, because it must read the old value first.
+            // Do not reset `isolation` on a server that has become a replica. `Failover::demoted` must first read from
+            // it whether this server may be missing locks, and then resets it itself.
             if !ctx.is_replica() {
                 isolation.reset();
             }

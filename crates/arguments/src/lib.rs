@@ -191,7 +191,8 @@ pub enum Word {
 
 impl Word {
     fn is(self, arg: &[u8]) -> bool {
-        // Keywords are upper-case ASCII letters, and lower case differs only in this bit.
+        // Keywords consist of upper-case ASCII letters. A lower-case letter differs only in having this bit set, so
+        // clearing the bit makes the comparison case-insensitive.
         const CASE_BIT: u8 = 0x20;
         let text = self.text().as_bytes();
         arg.len() == text.len()

@@ -4,7 +4,8 @@
 //! message arrives, so the client can safely count from when it first sent the request.
 //!
 //! A client trusts such a message like a reply, so it must not be sent before the grant is in the append-only file
-//! (AOF). The server delays replies until then, but not the cluster bus or the backlog of a slow subscriber.
+//! (AOF). The server delays replies until then, but a message could leave sooner, over the cluster bus or with the
+//! pending output of a slow subscriber. So the module holds the messages back itself.
 
 use crate::fence::Token;
 use crate::keyspace::Keyspace;

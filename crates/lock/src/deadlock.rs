@@ -182,8 +182,9 @@ impl<C: Client> Search<'_, C> {
                 .into_iter()
                 .collect(),
             Ok(LockState::Shared(shares)) => {
-                // Shared holders count as blockers only for an exclusive request, or a request queued behind one. A
-                // `LIMIT` request needs just any one holder to release.
+                // An exclusive request waits for every holder of a shared lock, and so does any request queued behind
+                // it. Other requests depend on no particular holder, so they add no edges. For example, a `LIMIT`
+                // request can proceed when any one holder releases.
                 let is_kept = matches!(wait.mode, Mode::Exclusive { .. })
                     || self.table.is_behind_exclusive(&wait.lock, wait.place);
                 if !is_kept {
@@ -211,8 +212,8 @@ impl<C: Client> Search<'_, C> {
     /// Finds the holders of a shared lock that are themselves waiting for some lock. `known` is the cached result of
     /// the previous search.
     ///
-    /// Scans whichever is shorter: the list of all holders, or `known` plus the waiters that have arrived since it was
-    /// cached.
+    /// There are two ways to find them: check every holder of the lock, or check only the owners in `known` and the
+    /// waiters that have arrived since. This uses whichever has fewer entries to check.
     fn waiting_sharers(
         &mut self,
         lock: &LockName,

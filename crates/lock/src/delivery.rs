@@ -42,8 +42,8 @@ impl Grant {
     }
 }
 
-/// A shared flag that records whether a grant reached any client. A request that was sent twice has one hold and two
-/// clients, and the grant is undone only if both have disconnected.
+/// A shared flag that records whether a grant reached any client. If the same request was sent on two connections, both
+/// replies report the same hold and share this flag. The grant is undone only if neither reply is delivered.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Receipt(Rc<Cell<bool>>);
 
@@ -75,8 +75,8 @@ pub(super) struct Undelivered {
 #[derive(Debug, Default)]
 pub(super) struct InFlight {
     count: usize,
-    /// The token and request id of each grant that was returned to a retry while `count` was above 0. These grants
-    /// count as delivered, even if the original reply is never sent.
+    /// The token and request id of each grant that a client received by retrying its request while replies were
+    /// pending. The client knows of such a grant, so it must not be undone even if the original reply is never sent.
     repeated: Vec<(Token, RequestIdBuf)>,
 }
 

@@ -65,8 +65,9 @@ pub struct Fence {
     by_lock: Option<ByLock>,
 }
 
-/// The highest token per lock, in buckets by key hash. The hash is the same on all nodes, so locks collide in the same
-/// way everywhere and the nodes still agree.
+/// The highest token per lock, on a quorum node. Locks are grouped into buckets by key hash, and each bucket stores one
+/// token. All nodes use the same hash, so a collision raises a lock's token on all of them alike, and they still agree
+/// on it.
 #[derive(Clone, Debug, Default)]
 struct ByLock {
     highest: HashMap<u64, u64>,
@@ -226,8 +227,8 @@ mod tests {
         assert_eq!(propose(&mut fence, 3), Some(token(9)));
         let other = fence.mint_from(OTHER, token(2), UnixMicros(1));
         assert_eq!(other, Some(token(2)));
-        // A token for a local grant (`mint`) exceeds all earlier quorum tokens (`mint_from`). Later quorum tokens for
-        // the same lock exceed the local one in turn.
+        // A local grant (`mint`) of `OTHER` gets 10, which is above all quorum tokens (`mint_from`) so far. The next
+        // quorum token for `OTHER` must exceed that, so it is 11. `LOCK` is unaffected, and goes from 9 to 10.
         assert_eq!(fence.mint(UnixMicros(5)), Some(token(10)));
         fence.granted(OTHER, token(10), UnixMicros(5));
         let other = fence.mint_from(OTHER, token(2), UnixMicros(1));
@@ -235,7 +236,8 @@ mod tests {
         assert_eq!(propose(&mut fence, 3), Some(token(10)));
         fence.begin(UnixMicros(20));
         assert_eq!(propose(&mut fence, 3), Some(token(21)));
-        // A forged token does not raise later tokens.
+        // `Token::MAX` is so far ahead of the clock that it counts as forged. It is returned but not recorded, so the
+        // next token continues from 21.
         assert_eq!(propose(&mut fence, Token::MAX), Some(token(Token::MAX)));
         assert_eq!(propose(&mut fence, 1), Some(token(22)));
     }

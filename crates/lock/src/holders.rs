@@ -26,7 +26,8 @@ impl Holder {
     /// The holder of a lock in this state.
     pub(super) fn of(state: &LockState<'_>) -> Self {
         match state {
-            // A plain `SET` lock's value may be too long for an owner, in which case no waiter can have that name.
+            // For a lock taken with a plain `SET`, the whole value is the holder's name. If that is not a valid owner
+            // name, no waiter can be the holder, so the deadlock search does not need to know it.
             LockState::Exclusive(hold) => Owner::new(&hold.owner)
                 .map_or(Self::Unknown, |owner| Self::One(owner.into(), hold.token())),
             LockState::Shared(_) => Self::Shared,

@@ -93,9 +93,9 @@ impl Quiet {
         self.suspended_ms = 0;
     }
 
-    /// Pauses grants for leases of up to `ms` milliseconds, but does not start the countdown until
-    /// [`resume`](Self::resume) is called. Until this server has enough replicas, the old primary may still have them
-    /// and keep granting.
+    /// Pauses grants for long enough that leases of up to `ms` milliseconds expire, but does not start the countdown
+    /// until [`resume`](Self::resume) is called. The countdown must wait until this server has enough replicas, because
+    /// until then they may still follow the old primary, which could keep granting new leases.
     pub fn begin_suspended(&mut self, ms: u64) {
         self.until = None;
         self.suspended_ms = with_drift(ms);

@@ -127,8 +127,9 @@ impl<C: Client> Engine<C> {
     /// Runs the checks that do not depend on the lock's state: the TTL must be within `lock.max-ttl`, and the replicas
     /// must have confirmed that they still follow this primary.
     ///
-    /// While grants are paused (the quiet time), the second check applies only to a re-entry with `TOKEN`. No other
-    /// request can extend a lease then, so it is safe to let them queue.
+    /// While grants are paused (the quiet time), the replica check applies only to a re-entry with `TOKEN`, which would
+    /// extend its lease at once. No other request is granted during the pause, so those may join the queue without the
+    /// check.
     fn check_request(&self, request: &Request<'_>, now: Now) -> Result<(), Refusal> {
         self.check_ttl(request.asked.ttl)?;
         if request.held_by.is_some() || self.quiet.left_without_doubt(now) == 0 {
@@ -161,8 +162,9 @@ impl<C: Client> Engine<C> {
         let has_place = self.place_of(lock, &request.asked).is_some();
         match (decision, request.wait) {
             (repeated @ Acquired::Repeated(..), _) => Ok(repeated),
-            // A `QUEUE 0` request that was never queued gets "busy" only if the lock really is busy. For a free lock it
-            // must get `OOM`, or every client would assume that another one is doing the job, and silently skip it.
+            // `Wait::GiveUp` is `QUEUE 0`. If such a request is not in the queue and the lock is free, it must get
+            // `OOM` and not "busy". A client takes "busy" to mean that another client is doing the job that the lock
+            // protects, so every client would silently skip that job.
             (Acquired::Busy, Wait::GiveUp) => Ok(Acquired::Busy),
             (_, Wait::GiveUp) if has_place => Ok(Acquired::Busy),
             (decision, Wait::Keep { .. }) if has_place => Ok(decision),

@@ -108,11 +108,12 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Records a grant that its `QUEUE` client has [yet to claim](crate::unclaimed) by retrying. `ttl` is the granted
-    /// TTL. `lease` is the provisional deadline, which the retry may shorten, or `None` if the lease must not be
-    /// shortened.
+    /// Records a grant to a `QUEUE` waiter, whose client has [yet to collect it](crate::unclaimed) by retrying its
+    /// request. `ttl` is the granted TTL. `lease` is the lease's deadline if the retry may shorten it, and `None`
+    /// otherwise.
     ///
-    /// Records nothing if the retry will have neither a lease to shorten nor a queue position to resume.
+    /// The retry needs this record only to shorten the lease, or to get its queue position back if the lease has
+    /// expired. If neither can happen, nothing is recorded.
     fn await_claim(
         &mut self,
         place: &GrantedPlace<'_>,
@@ -195,7 +196,7 @@ impl<C: Client> Engine<C> {
 /// Rejects a waiter. A blocked client gets the error as its reply. Any other client is prompted over Pub/Sub to retry,
 /// and so learns of the error, unless its user has lost its ACL permissions.
 pub(super) fn refuse<C: Client>(keys: &mut impl Keyspace, waiter: Waiter<C>, refusal: Refusal) {
-    // Nothing is published for a user that has lost its rights.
+    // `notify` publishes on behalf of the waiter's ACL user, so skip it if that user has lost its permissions.
     if refusal != Refusal::NotPermitted {
         notify(keys, &waiter);
     }

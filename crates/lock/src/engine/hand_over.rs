@@ -236,8 +236,8 @@ impl<C: Client> Engine<C> {
     /// Stores the grant, and replies to or notifies the new holder.
     fn hand_over(&mut self, keys: &mut impl Keyspace, hand_over: HandOver<C>, now: Now) {
         let token = hand_over.token;
-        // Deduct one step from the work budget for each lock and each granted request. The first lock and the first
-        // request are covered by the step that `has_permitted_head` deducted.
+        // Charge the work budget `self.steps` one step for each lock and each granted request. Subtract 2 because
+        // `has_permitted_head` has already charged for the first lock and the first request.
         let more = hand_over.locks.len() + hand_over.granted.len() - 2;
         self.steps = self.steps.saturating_sub(more);
         let monotonic = now.monotonic.as_millis();
@@ -283,9 +283,10 @@ impl<C: Client> Engine<C> {
     /// Fails with a cluster redirection if any of `locks` now belongs to another node. Checks only if waiters have been
     /// redirected since the timer last ran.
     ///
-    /// While a slot migrates, the server accepts a command if its keys still exist here. A key can then vanish before
-    /// the command runs, by expiry or earlier in the transaction. Its waiters acquire the lock on the other server, so
-    /// this server must not grant it too.
+    /// While a slot migrates, the server accepts a command if its keys still exist here. But a key can vanish after
+    /// that check, because it expires or an earlier command of the transaction releases it. The lock's waiters are then
+    /// redirected to the target node and acquire it there. The lock looks free here, but granting it would create a
+    /// second holder.
     pub(super) fn check_still_here(
         &self,
         keys: &mut impl Keyspace,

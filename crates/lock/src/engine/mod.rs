@@ -87,8 +87,9 @@ pub struct Engine<C: Client> {
     undelivered: Vec<Undelivered>,
     /// How many more steps of work the current batch may do. Each batch starts with [`SLICE`] steps.
     steps: usize,
-    /// Whether any waiter was redirected to another cluster node since the timer last ran. The current transaction may
-    /// have caused that, so `check_still_here` must then verify that requested locks are still on this node.
+    /// Whether any waiter was redirected to another cluster node since the timer last ran. If so, a lock may have moved
+    /// after the server accepted the current command or transaction, so `check_still_here` must check its location
+    /// again.
     has_redirected: bool,
 }
 

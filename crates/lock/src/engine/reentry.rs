@@ -70,8 +70,9 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Removes the queue entry of a request whose retry has just been granted. This applies only to a holder's request
-    /// that was queued because grants were paused (the quiet time).
+    /// Removes a request from the queue after a retry of it was granted directly, so that it is not granted twice. This
+    /// happens only if the owner already held the lock, and the request was queued because grants were paused (the
+    /// quiet time).
     pub(super) fn leave_held_back(&mut self, lock: Lock<'_>, asked: &Acquire<'_>) {
         if !self.waits.held_back.is_empty()
             && let Some(ticket) = self.place_of(lock, asked)

@@ -64,8 +64,8 @@ impl<C: Client> Engine<C> {
         let done = match decision {
             Released::Ended(ended, remainder) => {
                 self.stats.releases += 1;
-                // Remember the release only if a later retry could be matched to it: either this release names a token,
-                // or the acquire may have had a request id.
+                // Remember the release only if a duplicate request could be recognised later. A duplicate of this
+                // release is recognised by its token, and a duplicate of the acquire by its request id.
                 let may_return = token.is_some() || state.may_have_request();
                 if let Some(ended) = ended.filter(|_| may_return && remainder.is_last()) {
                     self.replays.note_ended(lock, owner, ended, monotonic);

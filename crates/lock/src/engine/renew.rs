@@ -56,7 +56,8 @@ impl<C: Client> Engine<C> {
         let state = keys.state(lock, Requester::of(lease.owner), now.wall.as_millis())?;
         observe(&mut self.fence, &state, now);
         match rules::renew(&state, lease.owner, lease.token, lease.ttl, now.wall) {
-            // Without a token, the watchdog could not tell this hold from a later one of the same owner.
+            // A lock that other software wrote has no token. Refuse `WATCHDOG` for it, because the watchdog needs the
+            // token to tell this hold from a later one of the same owner.
             Renewed::Until(None, _) if lease.watch => Err(Refusal::WatchWithoutToken),
             Renewed::Until(token, deadline) => {
                 if let Some(token) = token.filter(|_| lease.watch) {

@@ -32,8 +32,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Whether more work is due now. Expired leases do not count, because the server's cached clock may not have
-    /// reached their deadline yet.
+    /// Whether more timer work is due now. Expired leases do not count: the server expires keys by a cached clock,
+    /// which may lag behind `now`, so an immediate recheck could find the lock still held.
     pub fn is_behind(&self, now: Now) -> bool {
         let wakeup = self.next_wakeup();
         wakeup.at_once || wakeup.monotonic.is_some_and(|at| at <= now.monotonic)
@@ -110,8 +110,9 @@ impl<C: Client> Engine<C> {
         if !self.resume_held_back(keys, now) {
             return false;
         }
-        // Check each lock only once per run. The server's cached clock does not advance during the callback, so a key
-        // that has expired by our clock may still exist. The next run checks it again.
+        // Take the list of due locks once, instead of looping until none is due. The server's cached clock does not
+        // advance during this callback, so a key that has expired by our clock may still exist, and its lock would be
+        // due again and again. The next timer run rechecks it.
         self.steps = SLICE;
         let mut due = self.waits.take_due(now.wall.as_millis(), SLICE).into_iter();
         while let Some(name) = due.next() {

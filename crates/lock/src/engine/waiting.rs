@@ -240,7 +240,8 @@ impl<C: Client> Engine<C> {
                 let kept = Kept {
                     keep_ms,
                     until: MonotonicMillis(now.0.saturating_add(keep_ms)),
-                    // Ignore a channel that the ACL denies. Messages can get lost anyway, so every client also polls.
+                    // If the ACL denies the `NOTIFY` channel, queue the request without it. The client still gets its
+                    // lock, because it must poll anyway in case a Pub/Sub message is lost.
                     channel: channel
                         .filter(|channel| caller.may_publish(user.name(), channel))
                         .map(Rc::from),

@@ -15,8 +15,9 @@ const WRITES_REFUSED: &str = "the server refuses writes";
 /// primary. Healthy replicas need two ticks of the server's cron for that.
 const CONFIRMATION_MS: u64 = 500;
 
-/// How often the watchdog retries a renewal during the wait of `CONFIRMATION_MS`. It waits only if at least this much
-/// of the lease would be left afterwards.
+/// The interval between renewal attempts while the watchdog waits for the replicas after a stall (see
+/// `CONFIRMATION_MS`). It is also a safety margin: the watchdog waits only if the lease outlasts the wait by at least
+/// this long.
 const RETRY_MS: u64 = 100;
 
 impl<C: Client> Engine<C> {
@@ -194,7 +195,8 @@ mod tests {
             (5_400, u64::MAX, ClosedAt(5_900)),
             (5_401, 5_402, ClosedAt(5_401)),
             (7_000, 7_001, ClosedAt(7_000)),
-            // With over a third of the TTL left, the watchdog retries after a third of the remaining time.
+            // The server wakes with 3,000 ms of the lease left, which is over a third of the TTL. So the watchdog uses
+            // its normal delay, a third of the remaining time, and retries at 4,000 ms.
             (3_000, 3_900, RenewedAt(4_000)),
             (3_000, u64::MAX, ClosedAt(4_000)),
         ] {
@@ -208,8 +210,11 @@ mod tests {
         assert_eq!(fate(0..TTL, u64::MAX), Some(ClosedAt(4_222)));
     }
 
-    /// The holder is disconnected if its lease expires while the watchdog waits to retry a renewal. Here the lease
-    /// expires while the server pauses from 5,090 to 6,100 ms, which is too short to be detected as a stall.
+    /// The holder is disconnected if its lease expires while the watchdog waits to retry a renewal.
+    ///
+    /// The server wakes from a stall at 5,000 ms, and the watchdog schedules a retry for 5,100 ms. The server stops
+    /// again from 5,090 to 6,100 ms, too briefly to count as another stall. The lease expires at 6,000 ms, so the late
+    /// retry must close the connection.
     #[test]
     fn a_holder_is_told_of_a_lease_that_expired_during_the_wait() {
         let runs = (5_000..5_090).chain(6_100..2 * TTL);

@@ -201,9 +201,10 @@ impl Break {
     /// Whether it is certain that a replica which reconnects at position `from` has not followed another primary
     /// meanwhile.
     ///
-    /// A replica that did would report the other primary's replication id, unless it has since restarted from a
-    /// snapshot. The offset check detects an old snapshot. A snapshot taken just before contact was lost passes that
-    /// check, so the replica must also return within `quiet_ms`, before another primary can start granting.
+    /// Three conditions must hold. First, the replica reports this primary's replication id, which following another
+    /// primary would have changed. Restarting from a snapshot brings the old id back, so second, its offset is no lower
+    /// than the one acknowledged at the last contact. A very recent snapshot passes that check too, so third, it
+    /// returns within `quiet_ms`, before another primary can start granting.
     fn has_followed_nobody_else(&self, from: Position, now: Now) -> bool {
         let Contact { at, acknowledged } = self.last_contact;
         (from.id == acknowledged.id || !Rule::OwnHistory.applies())

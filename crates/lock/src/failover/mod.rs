@@ -94,10 +94,11 @@ impl Timing {
     /// How long a failover may take before a third server could have been promoted and granted locks. It is measured
     /// from when the old primary last met `min-replicas-to-write` until the new primary first does.
     ///
-    /// The limit is normally `quiet_ms`, for which any promoted server pauses grants. If more than one replica is
-    /// needed, the remaining servers are enough to support a third primary, and `lag_ms` is subtracted twice. That
-    /// primary's pause can start `lag_ms` before the old primary notices, and it can keep granting for `lag_ms` after
-    /// its replicas have joined the new primary.
+    /// The limit is normally `quiet_ms`, because any promoted server pauses grants for that long. If a primary needs
+    /// more than one replica, there are enough other servers for a third primary to run unnoticed. The limit is then
+    /// lower by twice `lag_ms`, because a primary keeps counting a departed replica for `lag_ms`. So the third
+    /// primary's pause can start that long before the measured time begins, and it can keep granting that long after
+    /// the measured time ends.
     fn max_gap_ms(self) -> u64 {
         if self.needed_replicas > 1 && Rule::LagMargin.applies() {
             self.quiet_ms.saturating_sub(self.lag_ms.saturating_mul(2))

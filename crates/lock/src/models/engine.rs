@@ -850,8 +850,9 @@ impl Pair {
             Op::Ask(params) => {
                 self.wanted.insert(id, params.locks.clone());
                 let reply = self.server.ask(id, &params, now);
-                // With a lowered step limit, the engine may miss a deadlock. But the model must confirm every deadlock
-                // that the engine does report.
+                // Some histories lower the step limit of the deadlock search, so the engine may miss a deadlock. If it
+                // reports none in such a history, the model skips its own search too. If the engine does report one,
+                // the model must find it as well.
                 let is_short = self.server.engine.max_search_steps < MAX_STEPS;
                 let gives_up = is_short && reply != Reply::Deadlock;
                 prop_assert_eq!(reply, self.model.ask(id, params, gives_up));
@@ -985,7 +986,7 @@ impl Pair {
             let of_lock = |told: &[Delivered]| -> Vec<Delivered> {
                 let mut told = told.to_vec();
                 told.retain(|told| self.wanted[&told.id()].contains(&lock));
-                // Pub/Sub messages and replies are not ordered relative to each other.
+                // Sort by id, because Pub/Sub messages and replies can arrive in either order.
                 told.sort_by_key(|told| told.id());
                 told
             };
@@ -1113,8 +1114,11 @@ mod tests {
     }
 
     /// Builds a history that leaves a stale entry in the deadlock search's cache, which random histories almost never
-    /// do. The search for "c" caches that "a" holds a share of lock 0 and is waiting. Then "a" releases that share, and
-    /// its next request starts another search.
+    /// do.
+    ///
+    /// Owner "a" holds a share of lock 0, and waits for lock 2, which owner "c" holds. When "c" requests lock 0, the
+    /// search caches "a" as a holder of lock 0 that is waiting. Then "a" releases its share and requests lock 2 again.
+    /// The search for that request must not treat "a" as a holder of lock 0, or it could report a false deadlock.
     fn a_waiting_reader_releases_its_share() -> Vec<Op> {
         let ask = |owner, lock, mode| {
             let (locks, wait_kind) = (vec![lock], WaitKind::Block(None));
@@ -1280,7 +1284,8 @@ mod tests {
         assert_eq!(server.ask(2, &kept("late", 5), at(0)), Reply::Queued);
         assert_eq!(server.ask(3, &kept("gone", 5), at(1)), Reply::Queued);
         assert_eq!(server.ask(4, &kept("c", 50), at(1)), Reply::Queued);
-        // A late retry joins the end of the queue, and an expired waiter is skipped.
+        // Owner "late" retries just as its 5 ms run out, so it moves to the end of the queue. Owner "gone" never
+        // retries, and expires at 6 ms. So when the holder "a" releases, the lock goes to the third waiter, "c".
         assert_eq!(server.ask(5, &kept("late", 5), at(5)), Reply::Queued);
         assert_eq!(server.release(0, "a", at(6)), Done::Yes);
         assert_eq!(server.ask(6, &kept("c", 50), at(6)), Reply::Granted);
@@ -1331,7 +1336,8 @@ mod tests {
             inbox: &server.inbox,
         };
         let (lock, keys) = (Lock { db: 0, key: &[0] }, &mut server.keys);
-        // Repeating the request does not count against the watch limits.
+        // Renew with `WATCHDOG` twice. The limits allow only one watch, but the second request must succeed too,
+        // because it is for the same watch.
         for _ in 0..2 {
             let renewed = server.engine.renew(keys, lock, &lease, at(0), &caller);
             assert_eq!(renewed, Ok(Done::Yes));
@@ -1394,8 +1400,11 @@ mod tests {
         assert!(server.keys.keys.is_empty());
     }
 
-    /// An owner is granted two holds at once, but the reply to its `QUEUE` request is lost. The lease must stay
-    /// unchanged, because the other hold relies on it. With a single hold, it would be cut to the `QUEUE` duration.
+    /// Losing the reply for one hold must not shorten the lease that the owner's other hold relies on.
+    ///
+    /// Owner "b" waits with two re-entrant requests, and both are granted together. The reply to the first, a `QUEUE`
+    /// request, is lost. If that were the only hold, the lease would be cut to the `QUEUE` duration of 5 ms. But the
+    /// second request was promised 100 ms, so the lock must still be held at 50 ms.
     #[test]
     fn a_grant_that_reaches_nobody_leaves_the_lease_of_a_reentry() {
         let reentrant = |request, ttl, wait_kind| Params {
@@ -1428,9 +1437,11 @@ mod tests {
         );
     }
 
-    /// A grant whose reply was lost is not undone if a retry of the request receives it first. The test loses 40
-    /// replies, more than the engine undoes in one batch, so that the first reader's grant still exists when its retry
-    /// arrives.
+    /// A grant whose reply was lost is not undone if the client gets it by retrying first.
+    ///
+    /// Forty readers are granted a shared lock, and all replies are lost. That is more than the engine undoes in one
+    /// batch, so reader "1" still has its share when it retries, and must keep it. Reader "2" does not retry, and must
+    /// lose its share.
     #[test]
     fn a_hold_stays_when_a_copy_of_its_request_was_told_of_it() {
         let mut server = Server::default();
@@ -1550,8 +1561,8 @@ mod tests {
         engine.renew(keys, lock, &lease, at(0), &caller)
     }
 
-    /// At most 100 connections can ask the watchdog to renew the same hold. This is limited because a release removes
-    /// all of those watches in one step.
+    /// At most 100 connections can ask the watchdog to renew the same hold. A release removes all of those watches at
+    /// once, so without a limit it could block the server.
     #[test]
     fn a_hold_is_watched_by_a_limited_number_of_connections() {
         let mut server = Server::default();
@@ -1657,8 +1668,10 @@ mod tests {
         assert_eq!(server.engine.stats.watchdog_renewals, 100);
     }
 
-    /// `lock.max-watches-per-user` is enforced when a waiter is granted its lock. A check on arrival is not enough: all
-    /// three waiters pass it, because the user has no watches yet.
+    /// `lock.max-watches-per-user` is checked again when a waiter is granted its lock.
+    ///
+    /// A user with a limit of two watches waits for three locks with `WATCHDOG`. All three requests pass the check on
+    /// arrival, because the user has no watches yet. When the locks are released, the third request must be refused.
     #[test]
     fn no_more_leases_are_watched_than_allowed_when_many_are_granted_at_once() {
         let mut server = Server::default();
@@ -1751,8 +1764,8 @@ mod tests {
         }
     }
 
-    /// One owner can queue at most 100 re-entrant requests for a lock, and other owners can still queue after that.
-    /// This is limited because all of those requests are granted in one step.
+    /// One owner can queue at most 100 re-entrant requests for a lock, and other owners can still queue after that. An
+    /// owner's re-entrant requests are all granted at once, so without a limit they could block the server.
     #[test]
     fn an_owner_has_a_limited_number_of_requests_for_one_lock() {
         let mut server = Server::default();

@@ -152,8 +152,8 @@ impl World {
             0..7 => self.send(client, choice),
             7..9 => {
                 if let Some((client, copy)) = recent(&self.requests, choice) {
-                    // Sometimes halve the duplicate's TTL. Even then it must not shorten a lease that a Pub/Sub message
-                    // has already promised to the client.
+                    // Send a duplicate of a recent request, sometimes with half the TTL. A Pub/Sub message may already
+                    // have promised the client the original TTL, so the duplicate must not shorten the lease.
                     let ttl = copy.ttl >> (who % 2);
                     self.acquire(client, Call { ttl, ..copy });
                 }

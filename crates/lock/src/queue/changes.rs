@@ -54,8 +54,9 @@ impl<C: Client> WaitTable<C> {
         ticket
     }
 
-    /// Makes the lock's first waiter forget in which queues it is known to be first. This is needed when another waiter
-    /// returns to its earlier position, which may be further ahead.
+    /// Clears `Progress::headed` of the lock's first waiter, which caches the queues in which that waiter is first.
+    /// Call it when another waiter rejoins the queue at its earlier position: that waiter may now be ahead, which would
+    /// make the cache wrong.
     fn reset_head(&mut self, name: &LockName) {
         let queue = self.queue(name.as_lock());
         if let Some(&head) = queue.and_then(|queue| queue.tickets.first())

@@ -76,10 +76,12 @@ struct Queue {
     several: BTreeSet<Ticket>,
     /// The waiters that want the lock exclusively.
     exclusive: BTreeSet<Ticket>,
-    /// The earliest known deadline among the lock's leases. It tells whether a lock that is found free has expired.
+    /// The earliest known deadline among the lock's leases. If the lock is found free after this deadline, the
+    /// hand-over to the next waiter is reported as an expiry.
     ///
-    /// If the key is changed outside the module, [`WaitTable::mark`] sets this to 0, so that a missing key counts as
-    /// expired. If the key is deleted, it sets this to `None`.
+    /// A change to the key outside the module makes the real deadline unknown. [`WaitTable::mark`] then stores 0, so
+    /// that a key which turns out to be missing counts as expired. For a deletion it stores `None`, since that is not
+    /// an expiry.
     deadline: Option<Deadline>,
     /// When the expiry recheck is scheduled. It can be earlier than the lease's deadline, because a renewal does not
     /// move it.

@@ -90,7 +90,9 @@ impl<C: Client> WaitTable<C> {
                 return Ok(Offer::Declined);
             }
             if !after_expiry {
-                // Clear the cached deadline, so that the later hand-over is not reported as an expiry.
+                // This lock was freed without expiring, but the waiter may still have to wait for its other locks.
+                // Clear the cached deadline, or it could pass meanwhile, and the hand-over would be reported as an
+                // expiry.
                 self.note_state(name, state);
             }
             return Ok(if self.heads_all(ticket) {

@@ -23,8 +23,11 @@ pub(super) struct Note {
     sharers: WaitingSharers,
     /// The lock's highest token when this entry was cached. A new holder raises the token, which invalidates the entry.
     highest: Option<Token>,
-    /// The value of `WaitTable::returns` when this entry was cached. A waiter that rejoins a queue invalidates the
-    /// entry, because it reuses its old ticket, and a scan of only the newer tickets would miss it.
+    /// The value of `WaitTable::returns`, which counts the waiters that rejoined a queue, when this entry was cached.
+    ///
+    /// The entry is normally updated by scanning only the waiters with newer tickets (arrival numbers). A waiter that
+    /// rejoins keeps its old ticket, so that scan would miss it. The entry is therefore discarded if the count has
+    /// changed.
     returns: u64,
 }
 

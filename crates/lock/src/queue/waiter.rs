@@ -140,8 +140,9 @@ pub struct Waiter<C> {
     pub client_id: ClientId,
     /// The ACL user that sent the request.
     pub user: Rc<User>,
-    /// Whether the ACL listed the user when the request arrived. Permissions are rechecked only if so, since an
-    /// unlisted user would look like a deleted one.
+    /// Whether the user was in the server's ACL list when the request arrived. Only then are its permissions checked
+    /// again before the grant. For a user that was never listed, that check would conclude that the user had been
+    /// deleted, and wrongly reject the request.
     pub has_acl_user: bool,
     /// When the request began to wait.
     pub since: MonotonicMillis,
@@ -171,9 +172,11 @@ impl<C> Waiter<C> {
         self.wait_state.grant_channel()
     }
 
-    /// Returns the request's parameters, with the TTL that a grant at `now` would have. That is the requested TTL if
-    /// the client learns of the grant from a reply or a grant message. If it must first retry, it gets a [provisional
-    /// lease](crate::unclaimed) for the time that it has left to do so.
+    /// Returns the request's parameters, with the TTL that a grant at `now` would have.
+    ///
+    /// A client that is told of the grant at once, by a reply or a Pub/Sub message, gets the requested TTL. Any other
+    /// client learns of the grant only by retrying, and may have died. So it gets a
+    /// [provisional lease](crate::unclaimed), which ends no later than the deadline for that retry.
     pub fn granted(&self, now: MonotonicMillis, max_ttl: MaxTtl) -> Acquire<'_> {
         let ttl = self.wait_state.unattended().map_or(self.ttl, |kept| {
             let left = kept.until.0.saturating_sub(now.0);

@@ -109,8 +109,9 @@ impl Replays {
     /// Whether the hold with this token was released, by a request that did not give both `TOKEN` and `REQID`. Only
     /// then may a later release without a `REQID` count as a retry, and succeed again.
     ///
-    /// An operator's forced release gives both options, so that the real holder's release fails and tells it that it
-    /// lost the lock.
+    /// The exception exists for an operator's forced release, which gives both options. When the real holder releases
+    /// later, its request must not be mistaken for a retry. It must fail, so that the holder learns that it lost the
+    /// lock.
     pub(crate) fn was_released_without_id(
         &self,
         lock: Lock<'_>,
@@ -336,8 +337,8 @@ mod tests {
             replays.note_ended(LOCK, owner(), token(number), now);
             assert!(replays.bytes() <= replays.max_bytes);
         }
-        // The loop used one lock per millisecond, so `window` is also the number of locks still remembered. Each may
-        // take at most 36 bytes of the memory limit.
+        // The loop acquired and released one lock per millisecond, so `window`, in milliseconds, is also the number of
+        // locks still remembered. The lower bound checks that each takes at most 36 bytes of the 256 KiB limit.
         let window = replays.window_ms(MonotonicMillis(LOCKS));
         assert!(((256 << 10) / 36..KEPT_MS).contains(&window), "{window}");
         let copy = |number: u64| replays.acquire(LOCK, owner(), id(&number.to_be_bytes()));

@@ -96,8 +96,9 @@ impl Index {
     }
 }
 
-/// Mixes a key's bits. The holds of one lock and owner differ only in their low bits, but the hash table also uses the
-/// high bits.
+/// Turns an index key into a hash, by spreading its low bits into the high ones. The keys for the holds of one lock and
+/// owner differ only in their low bits. The hash table also compares the high bits, so unmixed keys would cause many
+/// false matches.
 fn spread(key: u64) -> u64 {
     key.wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }

@@ -87,8 +87,9 @@ fn of_returns() -> Vec<Example> {
     ];
     add(Rule::NoStrangers, &[held, replaced, renewed, vouched]);
 
-    // Replica 2 returns to server 0, but switches back to server 1 while server 0 is still waiting for server 1's
-    // leases to expire.
+    // Server 1 replaces server 0. Replica 2 returns to server 0, which starts to wait for server 1's leases to expire.
+    // The replica then goes back to server 1, which lets server 1 grant the lock. When the replica returns again,
+    // server 0 must restart its wait, because the first wait did not cover that new lease.
     let wavered = &[
         Wait(LAG + 1_000),
         Follow(2, 0),
@@ -101,7 +102,9 @@ fn of_returns() -> Vec<Example> {
         &[replaced, wavered, &[Acquire(1)], returned],
     );
 
-    // Server 0 has seen only one replica since its restart, but must not conclude that there are only two servers.
+    // Server 0 restarts while replica 1 is cut off, so it sees only replica 2. Server 1 then replaces it and grants the
+    // lock. If server 0 assumed that there are only two servers, it would rule out a failover, and grant the lock again
+    // when replica 2 returns.
     let restarted = &[Cut(1), Restart(0), Wait(QUIET + 1_000)];
     add(
         Rule::UnseenServer,
@@ -116,7 +119,8 @@ fn of_proofs() -> Vec<Example> {
     let carry = &[Fetch(0), Present(1), Acquire(1)];
     let planned = &hand_over(0, 1);
 
-    // The old primary made a grant that was not replicated to the new primary.
+    // Server 0 grants the lock, and fails over to server 1 before the grant is replicated. The lock looks free on
+    // server 1, so server 1 must keep grants paused.
     add(Rule::WholeHistory, THREE, &[&[Acquire(0)], planned]);
     add(
         Rule::NoTransaction,
@@ -124,7 +128,8 @@ fn of_proofs() -> Vec<Example> {
         &[&[Promote(1), AcquireAndFollow(0, 1)], carry],
     );
 
-    // The old primary (server 2) is itself missing a grant, which was lost in an earlier failover.
+    // Server 0 grants the lock, and server 2 is promoted without having received the grant. Server 2 then fails over to
+    // server 1. Server 1 has all of server 2's writes but still lacks the grant, so it must keep grants paused.
     let lossy = &[Acquire(0), Promote(2), Follow(1, 2)];
     let unprotected = Layout {
         unprotected: Some(2),
@@ -133,8 +138,8 @@ fn of_proofs() -> Vec<Example> {
     add(Rule::NotQuiet, THREE, &[lossy, &hand_over(2, 1)]);
     add(Rule::MaxTtl, unprotected, &[lossy, &hand_over(2, 1)]);
 
-    // Server 0 fails over to server 2, which grants the lock. Server 0 then tries to vouch for server 1 as its
-    // successor too.
+    // Server 0 fails over to server 2, which grants the lock. Server 1 is then promoted without that grant. Server 0's
+    // proof that no lock is missing must be valid only for server 2, or server 1 would grant the lock again.
     let first = &hand_over(0, 2);
     add(Rule::Addressee, THREE, &[first, planned]);
     add(
@@ -143,8 +148,9 @@ fn of_proofs() -> Vec<Example> {
         &[first, &[Promote(1), Follow(2, 1), Sync(0)], carry],
     );
 
-    // Before the planned failover from server 0 to server 1, server 2 is promoted and gets one of them as its replica.
-    // That lets server 2 grant or renew the lock.
+    // Server 2 is promoted, and gets server 0 (`with_old`) or server 1 (`with_new`) as its replica, which lets it grant
+    // or renew the lock. A planned failover from server 0 to server 1 follows. Server 1 must keep grants paused,
+    // because it may not know of server 2's lease.
     let with_old = &[Cut(1), Promote(2), Follow(0, 2), Wait(QUIET - LAG)];
     add(
         Rule::OnePrimary,
@@ -172,8 +178,8 @@ fn of_proofs() -> Vec<Example> {
         &[held, with_new, &[Restore(1)], planned, expired],
     );
 
-    // With five servers, server 2 can become a rival primary with replicas 3 and 4, unnoticed by the old primary (0)
-    // and the new one (1).
+    // With five servers, server 2 can become a rival primary with replicas 3 and 4, and grant the lock. Meanwhile
+    // server 0 fails over to server 1. Neither of them sees the rival's grant, so server 1 must keep grants paused.
     let rival = &[Promote(2), Follow(3, 2), Follow(4, 2)];
     let grant = &[Wait(QUIET), Acquire(2)];
     let join = &[Follow(3, 1)];
@@ -185,7 +191,9 @@ fn of_proofs() -> Vec<Example> {
     add(Rule::ShortGap, FIVE, &[rival, planned, grant, join, carry]);
     add(Rule::LagMargin, FIVE, &[rival, grant, planned, join, carry]);
 
-    // A stalled server still counts replicas that have left.
+    // The old primary (0) or the new one (1) is frozen while server 2 takes over replicas 3 and 4 and grants the lock.
+    // On waking, the frozen server still counts the replicas that have left. It must not take that stale count as
+    // evidence that there was no other primary, or server 1 would grant the lock again.
     let wake = &[Thaw(0), Wait(5_000)];
     add(
         Rule::FreshMajority,
@@ -199,7 +207,8 @@ fn of_proofs() -> Vec<Example> {
         &[frozen, &[Fetch(0)], rival, grant, &[Thaw(1)], carry],
     );
 
-    // The clocks of the old and the new primary differ, so a lease could expire early or a token could fall.
+    // Server 0 grants the lock and fails over to server 1. In the first history, server 1's clock is ahead, so it would
+    // expire the lease early. In the second, its clock is behind, so it would issue a lower token than server 0 did.
     let ahead = |clocks_ahead| Layout {
         clocks_ahead,
         ..THREE

@@ -254,8 +254,9 @@ impl World {
         }
     }
 
-    /// Resumes a frozen server. After a long freeze, its cron first runs with the stale replica count. After a short
-    /// freeze the replicas are recounted at once, since `LAG` already allows for that much staleness.
+    /// Resumes a frozen server. If the freeze was long enough to count as a stall, the server's cron runs before the
+    /// replicas are recounted, so the failover code sees a stale count. After a shorter freeze they are recounted at
+    /// once, because the model already lets a count be `LAG` ms out of date.
     fn thaw(&mut self, at: usize) {
         self.servers[at].is_frozen = false;
         if self.servers[at]
@@ -456,7 +457,8 @@ impl World {
             let from = Some(replica.data.position());
             source.failover.isolation.asked_to_sync(from, now);
         }
-        // Like a restore, syncing from another replica hides which primary this one followed before.
+        // Syncing overwrites this replica's replication id. If the source is itself a replica, no primary has seen the
+        // old id, so the evidence that this replica followed another primary is lost.
         replica.has_forgotten = !source.is_primary
             && (replica.has_forgotten || replica.data.history != source.data.history);
         replica.data = source.data;
@@ -497,10 +499,12 @@ impl World {
         }
     }
 
-    /// Asks server `at` for its failover [`Proof`], and keeps it for a later `Present` step.
+    /// Asks the demoted server `at` for its [`Proof`] that its successor has every lock, and keeps the proof for a
+    /// later `Present` step.
     ///
-    /// The simulated server notices only now which primary it follows. That is the worst case: a real server notices
-    /// sooner, unless it is still loading.
+    /// The proof names as successor the first new primary that is reported to `Failover::follows`. A real server
+    /// reports it soon after connecting, unless it is still loading data. The model reports it only here, to test the
+    /// worst case: by now the server may be replicating a different primary's data.
     fn fetch(&mut self, at: usize) {
         let now = self.now(at);
         let server = &mut self.servers[at];
@@ -512,7 +516,9 @@ impl World {
         let Some(proof) = self.proof.filter(|_| self.is_quiet(at)) else {
             return;
         };
-        // Assumption: with more than three servers, no third primary renews during a planned failover.
+        // With more than three servers, a primary other than the old and the new one could renew the lease without
+        // either of them noticing. Assumption: that does not happen during a planned failover, so skip this step if it
+        // did.
         let is_third = |id| id != proof.end.id && id != proof.successor;
         if self.layout.servers > 3 && self.renewed_in.is_some_and(is_third) {
             return;
@@ -530,8 +536,9 @@ impl World {
         {
             server.quiet.end();
             self.accepted_proofs += 1;
-            // Assumption: if there are at least two replicas, two have connected to the new primary by the time it
-            // accepts the old primary's proof.
+            // Assumption: with three or more servers, two replicas have connected to the new primary by now. Otherwise
+            // it would conclude that there are only two servers, and would not check later whether it has been
+            // replaced.
             if self.layout.servers > 2 {
                 server.failover.isolation.saw_replicas(2);
             }
