@@ -56,7 +56,10 @@ fn the_readme_lists_the_guide_in_order() {
 }
 
 /// Runs `late_commit.py` on the SQL in `docs/locks.md`, to check that a former holder's late commit cannot cause a lost
-/// update. Checking the token in the write is not enough: a new holder must store its token before it reads.
+/// update.
+///
+/// If only writes check the token, the new holder can read a row, the former holder then commits, and the new holder
+/// overwrites that commit. The documented SQL prevents this by having the new holder store its token before it reads.
 #[test]
 fn storing_the_token_before_the_read_makes_a_late_commit_harmless() {
     let blocks = Page::read("docs/locks.md").blocks().into_iter();

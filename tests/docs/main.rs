@@ -272,8 +272,9 @@ impl Names {
         }
     }
 
-    /// Whether `found` matches `expected`. A new placeholder binds to the longest run of letters, digits and `-_.:` at
-    /// its position.
+    /// Whether the reply line `found` matches the documented line `expected`, which may contain `<name>` placeholders.
+    /// On its first use, a placeholder matches the longest run of letters, digits and `-_.:`, and remembers that value.
+    /// Later uses must match the same value.
     fn accept(&mut self, expected: &str, found: &str) -> bool {
         let Some((before, name, after)) = Self::first_in(expected) else {
             return match expected.strip_suffix("...") {
@@ -468,7 +469,7 @@ fn play(block: &Block, flavour: Flavour) {
             found.join("\n")
         );
     }
-    // After this round trip, any outstanding replies have been sent.
+    // Ping each server, so that it has sent any pending replies before we check that no client has an unread one.
     for server in scene.servers.iter().flatten() {
         server.call("PING");
     }

@@ -82,11 +82,11 @@ fn errors_with_a_replica(flavour: Flavour) -> Vec<Reply> {
         primary.call("LOCK.QUIET END");
         matches!(primary.call("LOCK.ACQUIRE k alice 600000"), Reply::Int(_))
     });
-    // After the `DEBUG SLEEP` below, the module refuses renewals until the replica sends a new acknowledgement. Suspend
-    // the replica so that it cannot send one.
+    // The `DEBUG SLEEP` below stalls the primary, which could have been replaced in that time. So the module then
+    // refuses renewals until the replica sends a new acknowledgement. Suspend the replica so that it cannot send one.
     let _frozen = replica.pause();
-    // Use one pipeline, so that the renewal gets the module's error. Later, the server would notice the silent replica
-    // and reply with its own `NOREPLICAS` error.
+    // Pipeline the renewal, so that it runs right after the sleep and gets the module's error. If it came later, the
+    // server would have noticed the silent replica, and would reply with its own `NOREPLICAS` error.
     let mut replies = primary
         .raw()
         .pipeline(["DEBUG SLEEP 3", "LOCK.RENEW k alice 600000"]);

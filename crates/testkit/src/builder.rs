@@ -259,8 +259,8 @@ fn free_ports() -> impl Iterator<Item = u16> {
     iter::repeat_with(free_port).take(20)
 }
 
-/// Finds a free port. It is below the ephemeral range, so that no outgoing connection takes it while a server restarts.
-/// Successive calls return different ports.
+/// Finds a free port, a different one on each call. The port is below the range that the kernel uses for outgoing
+/// connections. Otherwise such a connection could take the port while the server that owns it is restarting.
 pub fn free_port() -> u16 {
     const FIRST: u16 = 12_000;
     const COUNT: u16 = 20_000;

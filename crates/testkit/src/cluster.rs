@@ -33,8 +33,9 @@ impl Cluster {
                     .config("cluster-port", &bus)
                     .config("cluster-allow-replica-migration", "no")
                     .config("cluster-require-full-coverage", "no")
-                    // Automatic failover is off, so that a busy machine cannot trigger one. The node timeout is short,
-                    // because primaries wait twice this long before they vote for another failover of the same shard.
+                    // Keep the node timeout short, so that tests can fail over a shard repeatedly: primaries wait twice
+                    // this long before they vote for another failover of the same shard. On a busy machine a healthy
+                    // node can exceed such a short timeout, so turn automatic failover off.
                     .config("cluster-node-timeout", "2000")
                     .config("cluster-replica-no-failover", "yes");
                 thread::spawn(|| (builder.start(), bus))
@@ -118,8 +119,9 @@ impl Cluster {
 }
 
 impl Server {
-    /// Whether the server can run the semicolon-separated `commands`. It cannot if they need several databases and
-    /// `REDIS_LOCK_CLUSTER` has made it a cluster. Table-driven tests use this to skip such rows.
+    /// Whether this server has the databases that the semicolon-separated `commands` need. With `REDIS_LOCK_CLUSTER`
+    /// the server is a cluster node with only database 0, so it cannot run `MOVE`, `SELECT` or `SWAPDB`. Table-driven
+    /// tests use this to skip rows with those commands.
     pub fn has_databases_for(&self, commands: &str) -> bool {
         let mut words = commands.split([' ', ';']);
         !self.is_whole_cluster() || !words.any(|word| ["MOVE", "SELECT", "SWAPDB"].contains(&word))

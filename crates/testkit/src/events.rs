@@ -29,7 +29,8 @@ impl Events {
     pub fn so_far(&mut self) -> Vec<Words> {
         self.marks += 1;
         let mark = format!("mark-{}", self.marks);
-        // The reply to `PING` marks the end, since it follows all earlier messages.
+        // Send a `PING` and read up to its reply. The server delivers all earlier events before that reply, so none is
+        // missed.
         self.connection.send(("PING", &mark));
         let mut events = Vec::new();
         loop {

@@ -107,8 +107,8 @@ impl Flavour {
         !self.is_redis() || self.at_least("redis-7.4")
     }
 
-    /// Returns the command that lists the members of the ACL category `@lock`. Before Redis 8, `ACL CAT` omits module
-    /// commands.
+    /// Returns the command that lists the members of the ACL category `@lock`. Redis 7.4 needs `COMMAND LIST`, because
+    /// `ACL CAT` omits module commands before Redis 8.
     pub fn list_lock_category(self) -> &'static str {
         if self.is("redis-7.4") {
             "COMMAND LIST FILTERBY ACLCAT lock"
@@ -118,8 +118,8 @@ impl Flavour {
     }
 
     /// Whether this server has the bug valkey#4024: notifying a module of a keyspace event switches the current client
-    /// to that event's database. On these servers the module sees only removals and overwrites of keys, not TTL
-    /// changes.
+    /// to that event's database. To avoid the bug, the module subscribes to fewer events on these servers. It then sees
+    /// only removals and overwrites of keys, not TTL changes.
     pub fn misleads_clients(self) -> bool {
         self.at_least("valkey-8.1") && !self.at_least("valkey-9.1.2")
     }

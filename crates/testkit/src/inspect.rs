@@ -95,8 +95,8 @@ impl Server {
 
     /// All commands in the append-only file. See [`ServerBuilder::aof`](crate::ServerBuilder::aof).
     pub fn aof_commands(&self) -> Vec<Words> {
-        // The server writes the file before it replies, so after this `PING` it has all earlier writes, including those
-        // of timers.
+        // The server writes pending commands to the append-only file before it sends any reply. So once this `PING`
+        // returns, the file contains all earlier writes, including those made by the module's timers.
         self.call("PING");
         aof::commands(self.dir())
     }

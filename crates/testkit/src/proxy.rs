@@ -156,7 +156,8 @@ impl Network {
             if is_from_client && let Some(port) = listening_port(bytes) {
                 replica.store(port, Ordering::Relaxed);
             }
-            // Wait before handling the end of the stream, because a real partition would delay the close too.
+            // Wait here while this connection's traffic is held back. Do so even if the sender has closed the
+            // connection, because a real partition would hide the close from the receiver too.
             let is_held =
                 |held: &mut Held| held.holds(replica.load(Ordering::Relaxed), is_from_client);
             drop(self.changed.wait_while(self.held(), is_held));
@@ -168,8 +169,8 @@ impl Network {
     }
 }
 
-/// Extracts the port from `REPLCONF listening-port`. The replica waits for the reply, so the command arrives in one
-/// read.
+/// Extracts the port from a replica's `REPLCONF listening-port` command, if `bytes` contains one. The replica sends its
+/// short handshake and then waits for the reply, so the command is not split across two reads.
 fn listening_port(bytes: &[u8]) -> Option<u16> {
     let start = bytes
         .windows(LISTENING_PORT.len())

@@ -11,10 +11,11 @@ use super::flavour::Flavour;
 use super::server::{Server, Stopped};
 use super::wait::wait_until;
 
-/// Servers that form a quorum. Each is both a node and a coordinator.
+/// Servers that form a quorum. Each is both a node, which votes, and a coordinator, which collects votes for clients.
 ///
-/// The node timeout is one minute, longer than any test waits. So a reply proves that the coordinator did not wait for
-/// a suspended node. Tests that need a node to time out set a shorter value.
+/// A coordinator waits up to one minute for a node, which is longer than any test waits for a reply. So if a test
+/// suspends a node and still gets a reply, the coordinator did not wait for that node. Tests that need a node to time
+/// out set a shorter timeout.
 pub struct Quorum {
     nodes: Vec<Server>,
 }

@@ -40,8 +40,9 @@ pub fn wait_held(nodes: &[Server], owner: &str, token: i64) {
     });
 }
 
-/// Waits until `owner` holds `k` with `token` on a majority of `nodes`. Waiting for all could fail, because a node
-/// misses the grant if the previous holder's release reaches it late.
+/// Waits until `owner` holds the lock `k` with `token` on a majority of `nodes`. Waiting for all nodes could time out:
+/// a node that has not yet received the previous holder's release still sees the lock as held, and so misses the new
+/// grant.
 pub fn wait_held_by_most(nodes: &[Server], owner: &str, token: i64) {
     wait_until("the token on a majority", || {
         let has = |node: &&Server| held(node, owner) == Some(token);

@@ -21,7 +21,8 @@ impl ReplicationStream {
     /// Syncs with `server` and discards the snapshot, so that only later commands are seen.
     pub(super) fn of(server: &Server) -> Self {
         let mut connection = server.raw();
-        // With the old `SYNC`, the server sends a length-prefixed RDB file and expects no acknowledgements.
+        // Use `SYNC` rather than `PSYNC`, because it is simpler to fake: the server sends an RDB file whose length is
+        // given up front, and expects no acknowledgements.
         connection.send("SYNC");
         skip_rdb(connection.reader()).expect("a full synchronisation");
         Self {
@@ -40,10 +41,11 @@ impl ReplicationStream {
         self.connection.read().to_words()
     }
 
-    /// All commands replicated since the previous call, including `SELECT` and `PING`.
+    /// Returns all commands replicated since the previous call, including `SELECT` and `PING`.
     ///
-    /// The end is marked with a `PUBLISH`, which changes no key. A cluster does not replicate `PUBLISH`, so there the
-    /// marker is the `REPLCONF GETACK` that `WAIT` triggers.
+    /// To know where to stop reading, makes the server replicate a marker command that changes no key. The marker is
+    /// normally a `PUBLISH`. A cluster does not replicate `PUBLISH`, so there it is the `REPLCONF GETACK` that `WAIT`
+    /// triggers.
     pub fn until_marker(&mut self, server: &Server) -> Vec<Words> {
         self.marks += 1;
         let mut mark = format!("PUBLISH {MARKS} {}", self.marks);

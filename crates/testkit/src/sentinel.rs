@@ -24,17 +24,17 @@ const QUORUM: usize = 2;
 /// The initial `down-after-milliseconds`. It is effectively infinite, so that load cannot trigger a failover.
 const UNHURRIED: u32 = 600_000;
 
-/// Sentinel's ping interval in milliseconds. It cannot be much shorter, because Sentinel does not promote a replica
-/// whose last `INFO` reply is older than five intervals. While the primary is down, Sentinel requests `INFO` only once
-/// a second.
+/// Sentinel's ping interval in milliseconds. Sentinel promotes a replica only if its last `INFO` reply is at most five
+/// ping intervals old, yet requests `INFO` only once a second while the primary is down. So five intervals must be well
+/// over a second, or Sentinel may find no replica to promote.
 const PING_PERIOD: u32 = 400;
 
-/// Sentinel's `failover-timeout` in milliseconds. A failover that exceeds it is retried after twice this time, which
-/// could promote a second replica.
+/// Sentinel's `failover-timeout` in milliseconds. It must be long enough for a failover to finish. Otherwise Sentinel
+/// starts another failover after twice this time, and could promote a second replica.
 const FAILOVER_TIMEOUT: u32 = 3_000;
 
-/// How long to wait for the Sentinels to reach an expected state. It is long enough for their delay before they repeat
-/// an election.
+/// How long to wait for the Sentinels to reach an expected state. If they fail to elect a leader, they pause before
+/// they try again, so this timeout must allow for that pause.
 const LIMIT: Duration = Duration::from_secs(60);
 
 const REST: Duration = Duration::from_millis(20);
@@ -68,8 +68,9 @@ impl Sentinels {
         sentinels
     }
 
-    /// Sets `down-after-milliseconds`. `ms` must exceed `PING_PERIOD`, which is also Sentinel's reconnect delay.
-    /// Otherwise a promoted server, whose connections Sentinel closes, would be considered down.
+    /// Sets `down-after-milliseconds` to `ms`, which must exceed `PING_PERIOD`. When a replica is promoted, its
+    /// connections are closed, and a Sentinel can take `PING_PERIOD` to reconnect. With a smaller `ms`, the Sentinel
+    /// would declare the new primary down in that gap.
     pub fn find_down_after(&self, ms: u32) {
         self.set("down-after-milliseconds", ms);
     }
@@ -113,8 +114,9 @@ impl Sentinels {
             let is_old = *seen.field("port") == *primary.to_string().as_str();
             let flags = seen.field("flags").as_text();
             if is_old && !flags.contains("failover_in_progress") {
-                // Retry, since Sentinel refuses while its previous failover is in progress, and aborts if its replica
-                // data is stale.
+                // The primary is unchanged and no failover is running, so request one. This may take several tries:
+                // Sentinel refuses while its previous failover is in progress, and aborts if its information about the
+                // replicas is stale.
                 self.0[0].call(command);
             }
             !is_old
@@ -161,8 +163,9 @@ struct Sentinel {
 
 impl Sentinel {
     /// Starts a Sentinel with short polling periods, so that a failover takes about a second instead of half a minute.
-    /// `PUBLISH-PERIOD` is kept longer than the others, because a Sentinel demotes the new primary if it has not heard
-    /// of the failover within four such periods.
+    ///
+    /// `PUBLISH-PERIOD` is kept longer than the others. A Sentinel that sees a promoted replica waits four such periods
+    /// to hear of the failover from the other Sentinels. If it hears nothing in that time, it demotes the new primary.
     fn start(flavour: Flavour, primary: u16) -> Self {
         // Retry, since another process can take a free port before the Sentinel binds it.
         let started = iter::repeat_with(|| Self::try_start(flavour, primary))
@@ -223,7 +226,8 @@ impl Sentinel {
 
     /// Whether this Sentinel sees the primary, the other Sentinels and `replicas` as healthy.
     fn is_ready(&self, replicas: &[u16]) -> bool {
-        // Ignore the flag `master_down`, which may still refer to the former primary.
+        // Match whole flags, so that `master_down` does not count as unhealthy. That flag means that another Sentinel
+        // considers the primary down, and it may be left over from the former primary.
         let is_up = |flags: &str| {
             let mut flags = flags.split(',');
             !flags.any(|flag| ["s_down", "o_down", "disconnected"].contains(&flag))

@@ -29,7 +29,8 @@ const READY: Duration = Duration::from_secs(20);
 /// If the server no longer replies when it is dropped, the test fails. The server's log is printed whenever the test
 /// fails, for that or any other reason.
 pub struct Server {
-    // Dropped before `process`, so that the replica is compared with a running server.
+    // Dropping `follower` compares the replica's data with this server's, which must still be running. So this field is
+    // declared, and therefore dropped, before `process`.
     follower: Option<Follower>,
     // Declared before `home`, so that on drop the process ends before its directory is removed.
     process: Process,

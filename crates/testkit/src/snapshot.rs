@@ -95,9 +95,10 @@ impl Entry {
     }
 }
 
-/// Each element of a vector set, followed by its vector.
+/// Returns each element of the vector set `key`, followed by its vector.
 ///
-/// `DUMP` is not comparable, since it includes a search graph that each server builds randomly.
+/// `DUMP` cannot be used to compare vector sets. Its output includes a search graph that each server builds randomly,
+/// so equal sets can have different dumps.
 fn vectors(connection: &mut Raw, key: &[u8]) -> Reply {
     let count = connection.call(("VCARD", key)).as_int();
     let mut words = Vec::new();

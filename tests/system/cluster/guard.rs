@@ -36,8 +36,9 @@ on_every_server! {
 on_servers! {
     [valkey_9_0, valkey_9_1]
 
-    /// `LOCK.GUARD` refuses `CLUSTER SYNCSLOTS ESTABLISH`. Otherwise the server would keep the module's temporary
-    /// client as the connection for the migration.
+    /// `LOCK.GUARD` refuses to run `CLUSTER SYNCSLOTS ESTABLISH`. That command turns the calling client into the
+    /// connection for a slot migration. Under `LOCK.GUARD` the caller is a temporary client of the module, which the
+    /// server must not keep.
     fn the_handshake_of_a_slot_migration_is_refused(flavour) needs(migrateslots) {
         let (target, source) = two_nodes(flavour);
         let token = target.call("LOCK.ACQUIRE k o 600000").as_int();

@@ -62,9 +62,12 @@ on_every_server! {
         }
     }
 
-    /// When a lock in a migrating slot expires, its waiter is redirected to the target node, so the source must not
-    /// grant the lock to a new request. The transaction simulates a lease that expires between the routing of a request
-    /// and its execution.
+    /// A lock expires while its slot is migrating. Its waiter is redirected to the target node, and acquires the lock
+    /// there. A new request from the owner `late` must be redirected too: if the source granted it, the lock would have
+    /// two holders.
+    ///
+    /// The test expires the key inside a transaction, so that the key still exists when the server routes the new
+    /// request, but is gone when the request runs.
     fn a_lock_is_not_granted_here_once_its_waiters_are_sent_there(flavour) {
         let (source, target) = two_nodes(flavour);
         let cases = [
@@ -91,7 +94,9 @@ on_every_server! {
         assert_eq!(source.dbsize(), 0);
     }
 
-    /// Like the previous test, but for a `LOCK.MACQUIRE` of two locks, which must get `TRYAGAIN`.
+    /// Two locks expire while their slot is migrating, and a waiter for one of them is redirected to the target node.
+    /// The source must then answer a `LOCK.MACQUIRE` of both with `TRYAGAIN`, since the waiter may get its lock on the
+    /// target.
     ///
     /// The test uses shared locks because they expire by the module's clock, which keeps running during a transaction.
     /// The locks therefore become free while the server still sees both keys.

@@ -103,8 +103,9 @@ on_every_server! {
             server.wait_for_blocked(1);
             let wait = "LOCK.ACQUIRE z a 600000 BLOCK 1";
             assert_eq!(server.call(wait).error_code(), Some("DEADLOCK"));
-            // Free `{t}x`, and let its former holder wait twice: once before the module's timer has rechecked `{t}x`,
-            // and once after. Both waits must time out rather than get `DEADLOCK`.
+            // Owner `b` holds `z` and waits for `{t}x`, so `a` could not wait for `z` while it held `{t}x`. Freeing
+            // `{t}x` breaks that cycle. Now `a` waits for `z` twice: before and after the module's timer has rechecked
+            // `{t}x`. Both waits must time out rather than get `DEADLOCK`.
             let replies = server.raw().pipeline([free, wait, wait]);
             assert!(replies[1..].iter().all(Reply::is_nil), "{free}: {replies:?}");
             waiter.close();
@@ -112,8 +113,9 @@ on_every_server! {
         }
     }
 
-    /// A grant is undone if its waiter is killed before it gets the reply. This must also work if the next command is
-    /// for another slot, during which the module cannot read the lock's key.
+    /// Owner `a` releases the lock `x`, which is granted to the waiter `b`. The connection of `b` is killed before it
+    /// gets the reply, so the module must undo the grant. This must work even if the next lock command is for another
+    /// slot, although the module cannot read `x` during such a command.
     fn a_grant_that_reaches_nobody_is_passed_on_whatever_command_comes_next(flavour) {
         let server = whole_cluster(flavour);
         let mut other = server.raw();
@@ -128,8 +130,8 @@ on_every_server! {
             let mut client = server.raw();
             client.send_all(["LOCK.RELEASE x a", &kill, "DEBUG SLEEP 0.1"]);
             gone.wait_until_closed();
-            // Sent during `DEBUG SLEEP`, so this command for another slot runs before the timer can undo b's
-            // undelivered grant.
+            // The lock `x` was granted to `b`, whose connection is now closed. Send a command for another slot during
+            // `DEBUG SLEEP`, so that it runs before the module's timer can undo that grant. `x` must still become free.
             assert_eq!(other.call("LOCK.RENEW y c 600000"), -1);
             wait_until("the lock to be free", || server.call("EXISTS x") == 0);
         }
@@ -177,9 +179,9 @@ on_every_server! {
             server.raw().pipeline(down);
             wait_until("the cluster is down", || is("cluster_state:fail"));
 
-            // Wait for the reply to the third waiter. Some servers unblock all clients when the cluster goes down. On
-            // the others, its 500 ms timeout shows that the module's timer has fired since the two 200 ms leases
-            // expired.
+            // Use the third waiter as an alarm. When its 500 ms timeout fires, the two 200 ms leases have expired, and
+            // the module's timer has had the chance to wrongly grant those locks. Some servers instead unblock all
+            // clients with `CLUSTERDOWN` as soon as the cluster goes down.
             let reply = waiters[2].read();
             assert!(reply.is_nil() || reply.error_code() == Some("CLUSTERDOWN"), "{reply:?}");
             assert_eq!(server.info_number("lock", "lock_handovers"), 0, "{settings}");
@@ -210,7 +212,8 @@ on_every_server! {
         let mut single = source.raw();
         single.send("LOCK.ACQUIRE {t}y other 600000 BLOCK 0");
         source.wait_for_blocked(2);
-        // Pipeline the commands, so that the release detects the migration before the timer does.
+        // Migrate `{t}x` and release `{t}y` in one pipeline, so that the module's timer cannot run in between. The
+        // release itself must then notice that the first waiter also needs the migrated `{t}x`, and reject that waiter.
         let migrate = format!("MIGRATE 127.0.0.1 {} {{t}}x 0 5000", target.port());
         let release = "LOCK.RELEASE {t}y holder";
         let replies = source.raw().pipeline([&migrating, &migrate, release]);
@@ -218,7 +221,8 @@ on_every_server! {
         assert_eq!(replies[2], 1);
         assert_eq!(several.read().error_code(), Some("TRYAGAIN"));
         assert!(single.read().as_int() > 0);
-        // Some servers check only the first key, and redirect with `ASK`.
+        // The retry names one key that has moved and one that has not, which normally gives `TRYAGAIN`. Some servers
+        // check only the first key, and redirect with `ASK` instead.
         let again = several.call("LOCK.MACQUIRE 2 {t}x {t}y waiter 600000 BLOCK 0");
         assert!(matches!(again.error_code(), Some("ASK" | "TRYAGAIN")), "{again:?}");
         assert_eq!(source.call("LOCK.INFO {t}y").field("owners").items()[0], "other");
@@ -263,8 +267,9 @@ fn a_waiter_is_sent_on_when_its_slot_moves_at_once(flavour: Flavour) {
 testkit::on_servers! {
     [redis_8_8, redis_8_10, valkey_9_0, valkey_9_1]
 
-    /// Runs the test above on the servers that have atomic slot migration. Redis notifies the module per slot, and
-    /// Valkey per key. Valkey refuses the migration unless the module declares support for it.
+    /// A waiter is redirected when its lock's slot moves by atomic slot migration. The servers differ here: Redis
+    /// notifies the module once per slot, and Valkey once per key. Valkey also refuses the migration unless the module
+    /// declares support for it.
     fn a_slot_that_moves_at_once(flavour) needs(atomic_migration) {
         a_waiter_is_sent_on_when_its_slot_moves_at_once(flavour);
     }

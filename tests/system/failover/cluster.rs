@@ -39,7 +39,8 @@ on_every_server! {
         assert_eq!(next.call("LOCK.RENEW k a 100000"), 1);
         assert!(next.call(format!("{OTHER} BLOCK 0")).as_int() > 0);
         assert!(next.log().contains("accepted the old primary's proof"));
-        // Unloading is refused, since the next bus message would call into unloaded code.
+        // The module has registered a callback for cluster bus messages, so it must refuse to unload. Otherwise the
+        // next message would call into unloaded code.
         assert_eq!(next.call("MODULE UNLOAD lock").error_code(), Some("ERR"));
     }
 
@@ -68,8 +69,9 @@ on_every_server! {
         assert_eq!(next.call("LOCK.ACQUIRE {k}lost b 100000").error_code(), Some("QUIET"));
     }
 
-    /// A slot that migrates away from a node in its quiet time (the pause in grants after a failover) can be locked on
-    /// the target at once. This is why operators must not reshard until the quiet time has ended.
+    /// After a failover, the new primary pauses grants (the quiet time), since it may have lost locks. One of its slots
+    /// then migrates to another node. The pause does not move with the slot, so that node grants the slot's locks at
+    /// once. This is why operators must not reshard until the quiet time has ended.
     fn a_slot_is_not_quiet_at_its_new_owner(flavour) needs(replicaof, plaintext) {
         let (mut cluster, master) = start(flavour);
         // Without `lock.max-ttl`, the old primary sends no proof that the failover lost nothing. So the new primary

@@ -19,10 +19,12 @@ fn settings(to_write: u32, max_lag: u32) -> [(&'static str, String); 3] {
     ]
 }
 
-/// Suspends a primary until it has been replaced and its copy of the lease has expired.
+/// Runs a failover while the primary is suspended. Owner `a` holds a lock for `lease` ms, and owner `b` waits for it.
+/// The primary is suspended, and a third owner, `c`, sends it an acquire. Sentinel promotes a replica, on which `a`
+/// renews. The old primary resumes once its own copy of the lease has expired, so the lock looks free there.
 ///
-/// Returns the reply to `c`, which sent a request meanwhile, and whether the waiter `b` was granted the lock. Returns
-/// `None` if the holder could not renew on the new primary in time.
+/// Returns the old primary's reply to `c`, and whether `b` has received any reply or been disconnected. Returns `None`
+/// if the lease expired before `a` could renew it.
 fn stand_still(flavour: Flavour, lease: u64) -> Option<(Reply, bool)> {
     let site: Site = Site::start(flavour, &settings(1, 2));
     let primary = &site.primary;
@@ -117,8 +119,9 @@ on_every_server! {
                 let mut cut = Cut::<2>::make(flavour, (1, 2), 0, 5_000);
                 assert!(cut.is_renewed() && !cut.is_granted_twice());
             });
-            // With the default maximum lag of 10 seconds, the lock is granted twice. Also try higher limits, since on a
-            // slow machine the failover can take longer than that.
+            // With the default maximum lag of 10 seconds, the old primary still accepts writes after the failover, so
+            // it grants the lock to a second holder. On a slow machine the failover can take longer than 10 seconds, so
+            // retry with higher limits.
             let is_granted_twice = [10, 20, 40].into_iter().any(|max_lag| {
                 let mut cut = Cut::<2>::make(flavour, (1, max_lag), 0, 5_000);
                 cut.is_renewed() && cut.is_granted_twice()
@@ -135,8 +138,9 @@ on_every_server! {
         assert!(!matches!(answer, Reply::Int(_)) && !is_granted, "{answer:?}, {is_granted}");
     }
 
-    /// If a primary requires at least half of the replicas for writes, only one side of a partition can accept writes.
-    /// If it requires only one of three, the lock gets two holders.
+    /// A partition leaves one replica with the old primary, and another replica is promoted. If a primary needs at
+    /// least half of the replicas to accept writes (1 of 2, or 2 of 3), there are too few replicas for both primaries.
+    /// If it needs only 1 of 3, both primaries accept writes, and the lock gets two holders.
     fn half_of_the_replicas_are_needed_to_write(flavour) needs(replicaof, plaintext) {
         thread::scope(|scope| {
             scope.spawn(|| {

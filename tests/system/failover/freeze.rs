@@ -11,12 +11,14 @@ use super::returns::{Servers, build};
 
 const TTL: i64 = 4_400;
 
-/// Freezes and resumes a primary. Returns the servers, the holder's connection and the lease's deadline. If `lags` is
-/// true, the replicas receive nothing but keep sending acknowledgements.
+/// Acquires a lock with `WATCHDOG`, suspends the primary for 3 seconds, and resumes it. Returns the servers, the
+/// holder's connection and the lease's deadline. If `lags` is true, the replicas receive nothing but keep sending
+/// acknowledgements.
 ///
-/// A server counts its replicas once a second. If it does so right after the freeze, it refuses writes until the next
-/// count, which is longer than the watchdog waits. The holder must then be disconnected in time, and the freeze is
-/// retried. Each attempt starts after a different delay, so that it hits a different phase of that cycle.
+/// A primary counts its healthy replicas once a second. If it counts right after resuming, it finds none, and refuses
+/// writes until the next count. The watchdog cannot wait that long to renew, so it must disconnect the holder before
+/// the lease ends. In that case this function checks the disconnect and starts over, with a different delay so that the
+/// count falls at a different moment.
 fn freeze(flavour: Flavour, lags: bool) -> (Servers<2>, Raw, i64) {
     let attempt = |delay| {
         let servers = Servers::<2>::start(|| build(flavour, LONG));

@@ -46,8 +46,9 @@ on_every_server! {
         }
     }
 
-    /// The holder's retries and re-entries wait while grants are paused after a failover. When the pause ends, they
-    /// must be granted ahead of the other waiters, which are waiting for that holder to release.
+    /// Owner `a` holds a lock when a failover pauses grants. Owner `b` queues for the lock. Then `a` sends a retry and
+    /// two re-entries, which must also wait because of the pause. When the pause ends, the requests of `a` must be
+    /// granted first. Otherwise `a` would wait behind `b`, while `b` waits for `a` to release.
     fn requests_that_were_held_back_are_granted_ahead_of_the_queue(flavour) needs(replicaof) {
         let server = start(flavour, LONG);
         let token = server.call("LOCK.ACQUIRE k a 90000 REQID r").as_int();
@@ -83,8 +84,8 @@ on_every_server! {
     }
 
     fn a_restart_does_not_end_a_quiet_time(flavour) needs(replicaof) {
-        // In the `demote` case, the restart makes the server a primary again, since its configuration has no
-        // `replicaof`.
+        // `demote` leaves the server a replica, but its configuration file has no `replicaof`. So in both cases the
+        // server restarts as a primary, and must refuse grants with `QUIET`.
         for change_role in [fail_over, demote] {
             let mut server = start(flavour, LONG);
             assert_eq!(server.call("SET other v"), "OK");

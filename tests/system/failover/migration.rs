@@ -23,8 +23,9 @@ struct Outage {
 
 impl Outage {
     fn begin(flavour: Flavour, allows_migration: &str) -> Self {
-        // Give the third shard a replica. Otherwise the second shard's spare replica would migrate there before the
-        // outage.
+        // The first shard is the one that will fail. The second has a spare replica, which can migrate to any primary
+        // that has none. The third shard therefore needs a replica of its own, or the spare would migrate there before
+        // the outage.
         let [shard, spares, voters] = shards::start([3, 3, 2], || {
             Server::build(flavour)
                 .without_coordinator()

@@ -189,8 +189,9 @@ on_every_server! {
         });
     }
 
-    /// A new primary that was restored from a backup must reject the old primary's `LOCK.QUIET PROOF`. The backup has
-    /// all of the old primary's writes, but lacks a lock that was granted after the failover.
+    /// After a planned failover, the new primary grants a lock, crashes, and is restored from a backup that lacks that
+    /// lock. It then gets the old primary's `LOCK.QUIET PROOF`, which normally ends the pause in grants if no write of
+    /// the old primary is missing. None is missing here, yet a lock was lost, so the proof must be rejected.
     fn stays_quiet_after_a_restored_backup(flavour) needs(replicaof, plaintext) {
         repeat(|| {
             let Trio { old, new, third, link: _link } = Trio::start(flavour);
@@ -262,8 +263,10 @@ on_every_server! {
         });
     }
 
-    /// A primary that was demoted inside `MULTI` cannot prove that its successor has every lock. A grant in the same
-    /// transaction as `REPLICAOF` is neither replicated nor counted in the replication offset.
+    /// A primary grants a lock and is demoted with `REPLICAOF` in the same transaction. That grant is neither
+    /// replicated nor counted in the replication offset, so the new primary looks up to date although it lacks the
+    /// lock. `LOCK.QUIET PROOF`, which certifies that no lock was lost, must therefore fail, and the new primary must
+    /// keep grants paused.
     fn a_demotion_in_the_transaction_of_a_grant_proves_nothing(flavour) needs(replicaof, plaintext) {
         let Trio { old, new, .. } = &Trio::start(flavour);
         ok(new, "REPLICAOF NO ONE");

@@ -83,8 +83,8 @@ on_every_server! {
         });
     }
 
-    /// A server that does not require replicas grants locks right after a stall of over 2 seconds, since it has no
-    /// replicas to confirm with.
+    /// After a stall of over 2 seconds, a primary normally pauses grants until its replicas confirm that it was not
+    /// replaced. A server that requires no replicas has nobody to wait for, so it must grant locks at once.
     fn a_server_alone_grants_locks_after_it_stood_still(flavour) needs(replicaof, plaintext) {
         let server = start(flavour, LONG);
         wait_until("the server to have run for a while", || {

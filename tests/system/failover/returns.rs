@@ -58,7 +58,8 @@ impl<const REPLICAS: usize> Servers<REPLICAS> {
     fn wait_for_acknowledgements(&self) {
         let mut connection = self.old.raw();
         let all = i64::try_from(REPLICAS).unwrap();
-        // `WAIT` only waits for this connection's own writes and earlier ones, so send a replicated command first.
+        // `WAIT` waits for replication up to this connection's last write, and a new connection has none. Send a
+        // `PUBLISH`, which is replicated, so that `WAIT` covers everything written so far.
         connection.call("PUBLISH nobody nothing");
         wait_until("the replicas to have all", || {
             connection.call(("WAIT", all, 100)) == all
@@ -136,8 +137,9 @@ fn assert_pauses(server: &Server) {
     wait_until("a line in the log", || server.log().contains(why));
 }
 
-/// Asserts that `key` can be acquired soon. The wait outlasts the brief pause in grants after a stall, but not a full
-/// quiet time, which is longer than `LONG` milliseconds here.
+/// Asserts that `key` can be acquired soon. Retries for long enough to get past the brief pause in grants after a
+/// stall. Fails if the server has started a quiet time (the long pause after a possible failover), since that lasts
+/// over `LONG` milliseconds here.
 fn assert_grants(server: &Server, key: &str) {
     wait_until("a grant", || {
         matches!(
@@ -161,8 +163,9 @@ fn comes_back_from_another_primary(build: impl Fn() -> ServerBuilder) {
 on_servers! {
     [valkey_8_1, valkey_9_0, valkey_9_1]
 
-    /// A replica that returns from another primary also pauses grants if it uses dual-channel replication. Valkey's
-    /// statistics count such a full sync as a partial sync too, so the module cannot rely on them.
+    /// A replica follows another primary, and then returns to its old one by dual-channel replication. The old primary
+    /// must pause grants, since the other primary may have granted locks. Valkey's statistics count this kind of full
+    /// sync as a partial sync too, so a module that relied on them would think that the replica had never left.
     fn a_replica_comes_back_over_two_channels(flavour) needs(replicaof, plaintext, dual_channel) {
         comes_back_from_another_primary(|| build(flavour, LONG).config("dual-channel-replication-enabled", "yes"));
     }
@@ -172,8 +175,9 @@ on_servers! {
 on_servers! {
     [redis_7_2, redis_7_4, redis_8_0, redis_8_2, redis_8_8, redis_8_10, valkey_8_1, valkey_9_0, valkey_9_1]
 
-    /// The primary pauses grants if a replica returns with `SYNC`, which does not reveal whether it followed another
-    /// primary. The test fakes the replica, since after `SYNC` a real one acknowledges the right offset only by chance.
+    /// A primary loses its replicas, and one returns with `SYNC`. Unlike `PSYNC`, that command does not reveal whether
+    /// the replica followed another primary meanwhile, so the primary must assume so and pause grants. The test fakes
+    /// the replica, since after `SYNC` a real one acknowledges the right offset only by chance.
     fn a_replica_that_falls_back_on_sync_is_a_stranger(flavour) needs(replicaof, plaintext, filter_client_id) {
         let servers = Servers::<2>::start(|| build(flavour, LONG));
         servers.cut();
@@ -204,8 +208,9 @@ on_every_server! {
         assert!(left_other_primary.elapsed() > Duration::from_secs(3 + 4));
     }
 
-    /// The primary pauses grants if a replica follows another primary, and then returns by restarting from an old
-    /// snapshot. Such a replica gets a partial resync, as if it had never left.
+    /// A replica saves a snapshot, and later follows another primary. It then restarts from the snapshot and returns to
+    /// the old primary, which gives it a partial resync as if it had never left. The old primary must still pause
+    /// grants, since the other primary may have granted locks.
     fn a_replica_comes_back_from_an_old_snapshot(flavour) needs(replicaof, plaintext) {
         let servers = Servers::<2>::start(|| build(flavour, LONG));
         assert_eq!(servers.replicas[1].call("SAVE"), "OK");
@@ -230,8 +235,9 @@ on_every_server! {
         assert_eq!(old.call("LOCK.ACQUIRE k b 1000").error_code(), Some("QUIET"));
     }
 
-    /// The module refuses grants and renewals while a replica acknowledges only an old offset. Such acknowledgements
-    /// may be delayed ones from a replica that has left, but the server itself accepts writes because of them.
+    /// A fake replica falls silent until the primary refuses writes, and then acknowledges an old offset. The server
+    /// counts the replica as healthy again, and accepts writes. The module must still refuse grants and renewals,
+    /// because such an acknowledgement could be a delayed one from a replica that now follows another primary.
     fn late_acknowledgements_allow_no_grant_and_no_renewal(flavour) needs(replicaof, plaintext) {
         let old = build(flavour, LONG).start().into_new_node();
         let [mut replica, _other] = [(); 2].map(|()| old.replication_stream());
@@ -251,9 +257,10 @@ on_every_server! {
         assert_eq!(replies[2].error_code(), Some("NOREPLICAS"));
     }
 
-    /// Refused sync requests and `redis-cli --rdb` backups during a replica outage must not pause grants. If the module
-    /// mistook them for replicas of another primary, two of them would make it distrust both real replicas. The `costs`
-    /// module covers the other harmless events.
+    /// While both replicas are disconnected, other clients send sync requests that are refused, and take backups with
+    /// `redis-cli --rdb`. When the replicas return, the primary must grant locks again without a long pause. If the
+    /// module counted those clients as replicas that return from another primary, it would suspect a failover and
+    /// pause. The `costs` module covers the other harmless events.
     fn refused_requests_and_backups_cost_no_pause(flavour) needs(replicaof, plaintext) {
         let servers = Servers::<2>::start(|| build(flavour, LONG));
         servers.cut();
@@ -266,8 +273,10 @@ on_every_server! {
         assert_grants(&servers.old, "k");
     }
 
-    /// Two replicas that return from another primary are both distrusted, so grants pause. They are hard to count: they
-    /// arrive among refused sync requests, announce the same address, and on Redis 8 open two connections each.
+    /// One replica is promoted and the other follows it. Both then return to the old primary, which must pause grants.
+    /// The module has to notice that both were away, or it would trust one of them. The test makes that hard: the
+    /// replicas arrive among refused sync requests, announce the same address, and on Redis 8 open two connections
+    /// each.
     fn two_strangers_among_refused_requests_are_both_counted(flavour) needs(replicaof, plaintext) {
         let servers = Servers::<2>::start(|| build(flavour, LONG).config("replica-announce-port", "6379"));
         servers.cut();

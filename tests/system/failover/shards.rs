@@ -42,7 +42,8 @@ pub(super) fn start<const SHARDS: usize>(
     }
     for shard in &shards {
         let primary = id(&shard[0]);
-        // In `CLUSTER NODES`, a primary's id appears on its own line and on each of its replicas' lines.
+        // In `CLUSTER NODES`, a primary's id appears on its own line and on each of its replicas' lines. So a node
+        // knows the whole shard once the id appears as often as the shard has servers.
         let knows_shard = |node: &Server| {
             let nodes = node.call("CLUSTER NODES");
             nodes.as_text().matches(&primary).count() == shard.len() && is_up(node)

@@ -37,7 +37,8 @@ impl<const REPLICAS: usize> Site<REPLICAS> {
             let address = &*address;
             let starting: [_; REPLICAS] = array::from_fn(|index| {
                 scope.spawn(move || {
-                    // Priority 0 prevents promoting the other replicas, even if the first is slow to reply.
+                    // Tests expect Sentinel to promote the first replica. Give the others priority 0, so that they are
+                    // never chosen, even if the first is slow to reply.
                     let priority = u8::from(index == 0).to_string();
                     let own = [("replicaof", address), ("replica-priority", &priority)];
                     Member::start(flavour, settings, &own)

@@ -98,9 +98,10 @@ struct Hold {
 
 /// The faults and clock jumps that can end a hold early.
 struct Limits {
-    /// An index for `next_break`, keyed by lock, with `None` for faults that affect all locks. Each list has one
-    /// `(end, start)` pair per fault, sorted by `end`. `start` is the earliest start time of that fault and of all that
-    /// follow it in the list.
+    /// The faults of each lock, for `next_break`. The key `None` has the faults that affect all locks. Each list has
+    /// one `(end, start)` pair per fault, sorted by `end`. `start` is the minimum start time over that fault and all
+    /// later entries, so one binary search finds the earliest start among the faults that have not ended by a given
+    /// time.
     breaks: HashMap<Option<usize>, Vec<(u64, u64)>>,
     /// Forward clock jumps, in chronological order.
     leaps: Vec<Leap>,
@@ -157,8 +158,9 @@ impl Hold {
         self.until.min(self.replicated_lease) > op.returned
     }
 
-    /// Records the `ttl` of a renewal or re-entry. If a failover may have lost that request, also remembers the
-    /// previous deadline, so call this before updating `self.lease`.
+    /// Records the `ttl` of a renewal or re-entry. If a failover may have lost that request, the new primary may still
+    /// use the previous deadline, so that deadline is kept in `replicated_lease`. Call this before updating
+    /// `self.lease`.
     fn note_write(&mut self, ttl: u64, may_be_lost: bool) {
         self.longest_ttl = self.longest_ttl.max(ttl);
         if may_be_lost {
@@ -281,8 +283,9 @@ impl Checker<'_> {
     }
 
     fn check_lease(&mut self, op: &Op, max_ttl: u64, hold: Option<Hold>) {
-        // Compare with the holder's own ttl only if none of its writes can have been lost. A queued request can get a
-        // longer lease at first, and a failover may lose the retry that shortens it.
+        // A lease must not exceed the longest ttl that its holder requested, with one exception. A queued request can
+        // be granted a longer lease, which the client's retry then shortens, and a failover may lose that retry. So if
+        // any of the holder's writes may have been lost, check only against `max_ttl`.
         let claimed = hold.filter(|hold| hold.replicated_lease == NEVER);
         let longest = claimed.map_or(max_ttl, |hold| hold.longest_ttl.min(max_ttl));
         // A lock without a TTL reports -1, which is also a violation.
@@ -350,8 +353,8 @@ impl Checker<'_> {
             return (None, None);
         };
         match op.outcome {
-            // A release on behalf of a disconnected owner. That owner may have more holds than it knew of, so the hold
-            // count cannot be checked.
+            // The test sent this release to clean up after a disconnected owner. That owner may have been granted
+            // re-entries whose replies it never read, so its hold count is unknown and the reply cannot be checked.
             _ if op.is_for_dead => (None, Some(ended(hold, op.sent))),
             Outcome::Answer(1) => {
                 hold.was_found(op.sent, &self.limits);
@@ -359,8 +362,8 @@ impl Checker<'_> {
                 if hold.count == 0 {
                     (Some(ended(hold, op.sent)), None)
                 } else if hold.count <= hold.doubtful {
-                    // If a failover lost re-entries, the server's hold count is lower, and this release may have freed
-                    // the lock.
+                    // All remaining holds may be re-entries that a failover lost. In that case this release has freed
+                    // the lock on the server, so the owner no longer counts as a definite holder.
                     hold.doubtful = hold.count - 1;
                     (None, Some(ended(hold, op.sent)))
                 } else {

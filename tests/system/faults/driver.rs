@@ -636,7 +636,8 @@ impl<'a> Driver<'a> {
                 let port = named.unwrap_or_else(|| self.stage.port(key));
                 let is_look = matches!(request, Request::Look { .. });
                 if is_look {
-                    // Close the connection to discard the pending `LOCK.QUEUE` reply.
+                    // A `Look` pipelines `LOCK.INFO` and `LOCK.QUEUE`. Close the connection, so that a pending reply to
+                    // `LOCK.QUEUE` is not mistaken for the reply to the next request.
                     self.close(index, connection);
                 } else if code == "MOVED" && named.is_none() {
                     self.rest(index);

@@ -110,7 +110,8 @@ fn a_grant_in_the_middle_of_a_hold_whose_own_end_nobody_knows() {
         .grant(2, Mode::Exclusive, 1, 5, 11)
         .renew(2, 1, 20, -1);
     assert_eq!(wrong.rules(), [Rule::Overlap]);
-    // A release without a reply may have run before the second grant.
+    // Here owner 1 sends a release and gets no reply. The release may have run before owner 2 got the lock, so the
+    // checker must not report an overlap.
     let mut right = script();
     right.alone(1, 0, 10);
     right.op(1, Kind::Release, (4, NEVER), Outcome::Unknown);
@@ -136,7 +137,8 @@ fn a_renewal_that_did_not_renew() {
         .renew(1, TTL, 900, 1)
         .alone(2, TTL + 100, 11);
     assert_eq!(wrong.rules(), [Rule::Overlap]);
-    // A renewal can also shorten the lease.
+    // Owner 1 renews with a ttl of only 10 ms, which shortens its lease. The lease has expired when owner 2 gets the
+    // lock, so there is no overlap.
     let mut right = script();
     right.alone(1, 0, 10).renew(1, 10, 100, 1).alone(2, 200, 11);
     assert_eq!(right.rules(), []);
@@ -201,7 +203,8 @@ fn a_token_that_falls() {
     let mut wrong = script();
     wrong.alone(1, 0, 10).release(1, 2, 1).alone(2, 4, 10);
     assert_eq!(wrong.rules(), [Rule::Token]);
-    // Concurrent requests may have been granted in either order.
+    // Owner 2 sends its request later than owner 1, yet gets the lower token. That is valid, because both requests were
+    // in flight together, so the server may have run them in either order.
     let mut right = script();
     right.op(
         1,
@@ -226,7 +229,8 @@ fn a_reentry_with_another_token() {
     let mut right = script();
     right.alone(1, 0, 10).again(1, 5, 10);
     assert_eq!(right.rules(), []);
-    // After the lease has expired, a new token is correct.
+    // Owner 1 acquires again after its lease has expired. That is a new grant rather than a re-entry, so a new token is
+    // correct.
     let mut right = script();
     right.alone(1, 0, 10).again(1, TTL + 5, 11);
     assert_eq!(right.rules(), []);
@@ -292,7 +296,8 @@ fn one_who_overtakes_in_the_queue() {
     wrong.wait(3, (3, 22), early).release(3, 24, 1);
     wrong.look(10, &[2, 3]);
     assert_eq!(wrong.rules(), [Rule::Order]);
-    // Without an observation of the queue, the order is unknown.
+    // Remove the `LOCK.QUEUE` observation that showed owner 2 ahead of owner 3. The checker then cannot know which
+    // arrived first, so it must report nothing.
     wrong.0.looks.clear();
     assert_eq!(wrong.rules(), []);
 }
@@ -327,11 +332,13 @@ fn a_hold_that_may_have_been_ended_is_not_a_definite_one() {
         right.alone(1, 0, 10).ended_by_hand(key, 5).alone(2, 8, 11);
         right.release(1, 12, 0);
         assert_eq!(right.rules(), []);
-        // A fault cannot end a hold that began after it.
+        // Here the fault happens before owner 1 gets the lock, so it cannot have ended that hold. The grant to owner 2
+        // is therefore an overlap.
         let mut wrong = script();
         wrong.ended_by_hand(key, 5).alone(1, 8, 10).alone(2, 12, 11);
         assert_eq!(wrong.rules(), [Rule::Overlap]);
-        // A successful renewal proves that the hold survived the fault.
+        // Owner 1 renews successfully after the fault, which proves that it still holds the lock. The grant to owner 2
+        // is therefore an overlap.
         let mut wrong = script();
         wrong.alone(1, 0, 10).ended_by_hand(key, 5);
         wrong.renew(1, TTL, 10, 1).alone(2, 20, 11);

@@ -128,8 +128,9 @@ impl Findings {
         self.violations.extend(check(&history));
         self.odd.extend(odd);
         if self.violations.is_empty() {
-            // Count the holds that faults ended: remove the server-wide faults and clock jumps from the history, so
-            // that the checker reports those holds as violations.
+            // The history is valid. For the statistics, count the holds that faults cut short. To find them, remove the
+            // server-wide faults and clock jumps from the history and check it again: without that excuse, those holds
+            // are reported as violations.
             history.breaks.retain(|of| of.key.is_some());
             history.leaps.clear();
             self.ended += check(&history).len();

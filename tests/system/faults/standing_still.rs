@@ -58,8 +58,8 @@ impl Drop for Process {
     }
 }
 
-/// Whether `owner` waits for or holds `key`. Reads the queue first, so that a grant between the two reads is not
-/// missed.
+/// Whether `owner` waits for or holds `key`. Reads the queue before the holders. In the opposite order, an owner that
+/// got the lock between the two reads would appear in neither.
 fn is_there(server: &Server, key: &str, owner: &str) -> bool {
     let queue = server.call(("LOCK.QUEUE", key, "COUNT", 1_000));
     let info = server.call(("LOCK.INFO", key));

@@ -492,15 +492,17 @@ on_every_server! {
         History::new(&server, &mut random, 4).run(300);
         let before = used_memory();
         History::new(&server, &mut random, 16).run(3_000);
-        // Allow 64 KiB of growth. The server caches up to eight temporary clients for blocking module commands, and the
-        // warm-up may have created fewer.
+        // Allow 64 KiB of growth that is not a leak. The server caches up to eight temporary clients for blocking
+        // module commands, and that cache may not have been full when `before` was measured.
         wait_until("the memory to be freed", || used_memory() <= before + 64 * 1024);
         unload(&server);
     }
 
-    /// Alice is granted a lock, but is unblocked before she gets the reply. Her next request must not get `DEADLOCK`
-    /// because of that undelivered grant. The random test above hits this race only on a busy machine, while a pipeline
-    /// reproduces it every time.
+    /// Bob holds lock 1, and waits behind Alice for lock 0. Alice is granted lock 0, but `CLIENT UNBLOCK` aborts her
+    /// request before she gets the reply. She then waits for lock 1. If her undelivered grant counted as a hold, she
+    /// and Bob would seem to wait for each other. Her request must time out rather than get `DEADLOCK`.
+    ///
+    /// The random test above hits this race only on a busy machine, while a pipeline reproduces it every time.
     fn a_grant_that_reached_nobody_closes_no_cycle(flavour) {
         let server = Server::start(flavour);
         let (mut alice, mut bob) = (server.raw(), server.raw());

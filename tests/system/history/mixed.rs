@@ -366,8 +366,8 @@ impl<'a> Run<'a> {
         self.note_stay(&pending);
     }
 
-    /// For a blocking acquire, sets `Op::stayed` to the last time mark that completed before the request could have
-    /// timed out.
+    /// Records how long a blocking acquire had certainly not timed out, for the check of the queue order. Sets
+    /// `Op::stayed` to the last time mark (see `mark`) that completed before the request's earliest possible timeout.
     fn note_stay(&mut self, pending: &Pending) {
         let op = &mut self.history.ops[pending.op];
         let Kind::Acquire {
@@ -539,8 +539,9 @@ impl<'a> Run<'a> {
             && self.by_hand
             && self.random.chance(50)
         {
-            // Delete the lock, and use a dummy renewal to make the module grant it to the first waiter at once. That
-            // waiter may be the client that is about to be unblocked or killed.
+            // Delete the lock, and use a dummy renewal to make the module grant it to the first waiter at once. If that
+            // waiter is the client that is unblocked or killed below, its grant is never delivered, and the module must
+            // undo it.
             let keys = self.history.ops[op].keys.clone();
             for (kind, owner) in [(Kind::Delete, ""), (Kind::Renew { ttl: 1 }, "nobody")] {
                 let op = self.note(0, owner, &keys[..1], kind);
@@ -593,8 +594,8 @@ impl<'a> Run<'a> {
         client.raw
     }
 
-    /// Releases the locks of owners that are gone, and sometimes those of owners that two clients share. Returns
-    /// whether it sent any release.
+    /// Releases the locks of owners that have disconnected. Sometimes also releases those of a *twin*, an owner name
+    /// that two clients use and keep across reconnects. Returns whether it sent any release.
     fn release_for_the_dead(&mut self) -> bool {
         let grants = self.look().rooms;
         let mut requests = Vec::new();

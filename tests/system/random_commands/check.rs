@@ -156,7 +156,9 @@ fn what_no_server_should_answer_is_found() {
     ));
     assert!(is_wrong(&release, Reply::Null, Protocol::Resp2));
     assert!(is_wrong(&release, Reply::NilBulk, Protocol::Resp3));
-    // A wrong shape is detected in a direct reply, but not inside the reply to `EXEC`.
+    // `is_wrong` asserts that the direct reply is rejected, and returns whether it is also rejected inside the reply to
+    // `EXEC`. The next two replies are wrong only for their particular command, which the checker does not know inside
+    // `EXEC`, so the result is false.
     assert!(!is_wrong(&release, Reply::Int(2), Protocol::Any));
     assert!(!is_wrong(
         &"LOCK.ACQUIRE k o 5".to_words(),

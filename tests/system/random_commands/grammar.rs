@@ -365,7 +365,8 @@ pub(super) struct Grammar {
     pauses: bool,
     /// Whether the current pipeline will be wrapped in a transaction.
     is_transaction: bool,
-    /// The key most recently generated for the current command. `$token` usually expands to this key's token.
+    /// The key most recently generated for the current command. The template placeholder `$token` usually expands to
+    /// this key's token.
     last_key: Vec<u8>,
     /// How deeply the command being generated is nested in others, such as `LOCK.GUARD` or `EVAL`.
     depth: usize,
@@ -591,7 +592,8 @@ impl Grammar {
                 let own = format!("127.0.0.1:{}", self.port);
                 match random.below(6) {
                     0 => is(""),
-                    // Nothing listens on ports 1 and 2, so there is no majority.
+                    // Configure three quorum nodes, of which only this server is reachable: nothing listens on ports 1
+                    // and 2. Quorum requests then cannot get a majority.
                     1 => is(&format!("{own},127.0.0.1:1,127.0.0.1:2")),
                     2 => is("x"),
                     _ => is(&own),

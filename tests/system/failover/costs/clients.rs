@@ -94,8 +94,9 @@ impl Clients {
         ]
     }
 
-    /// Whether the primary is in a quiet time (a pause in grants), so that the waiter does not get the job's lock
-    /// although it is free. The much shorter pause after the server was frozen does not count.
+    /// Whether the primary is in a quiet time (a long pause in grants). Call this once the job has freed its lock. In a
+    /// quiet time, asserts that the waiter is still queued for that lock, and otherwise that the waiter gets it. The
+    /// much shorter pause after the server was frozen does not count as a quiet time.
     fn is_in_quiet_time(&mut self, primary: &Server) -> bool {
         let left: i64 = field(primary, "lock_quiet_ms").parse().unwrap();
         if left > MAX_TTL / 4 {

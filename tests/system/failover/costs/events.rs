@@ -94,8 +94,8 @@ fn resync(site: &Deployment, replicas: u64, cause: impl FnOnce(&Server)) {
     eventually("a full resync", || full_syncs() >= before + replicas);
 }
 
-/// Lowers the replica output buffer limit from 256 MB to save time. The server never applies a limit below the backlog
-/// size.
+/// Lowers the replica output buffer limit from 256 MB to 1 MB, so that a test can overflow it quickly. If the
+/// replication backlog is larger than that, the server uses the backlog's size as the limit.
 fn limit_buffers(primary: &Server) {
     let set = [
         "CONFIG",
@@ -111,7 +111,8 @@ pub(super) fn one_overflows_its_buffer(site: &mut Deployment) {
         limit_buffers(primary);
         let _paused = site.replicas()[0].pause();
         let mut chunks_left = 8;
-        // Keep writing after the disconnect, so that the replica's offset falls out of the backlog.
+        // Write until the primary disconnects the suspended replica, and then keep writing until `chunks_left` runs
+        // out. That pushes the replica's offset out of the backlog, so it will need a full resync.
         while chunks_left > 0 {
             write(primary, 256 << 10);
             site.replicas()[1].wait_in_sync_with(primary);
@@ -199,8 +200,9 @@ pub(super) fn replicas_are_added(site: &mut Deployment) {
     site.servers.extend(added);
 }
 
-/// Has an unauthorised replica and `redis-cli --rdb` send sync requests while the real replicas are disconnected. The
-/// module inspects sync requests only while the primary lacks its replicas.
+/// Disconnects the real replicas, and then has an unauthorised replica and `redis-cli --rdb` send sync requests. The
+/// module must not mistake those for returning replicas. The disconnect is needed because the module inspects sync
+/// requests only while the primary lacks its replicas.
 pub(super) fn others_ask_while_the_links_are_down(site: &mut Deployment) {
     let primary = site.primary();
     ok(primary, "ACL SETUSER stray on >secret +ping +replconf");

@@ -19,9 +19,10 @@ use deployment::{Deployment, Layout, Persistence};
 /// The number of deployments that run concurrently. They are mostly idle.
 const AT_ONCE: usize = 14;
 
-/// Lease lengths in milliseconds. Events that stop all writes for a while use `DEFAULT`, the default lease of the
-/// client packages, which the documented table assumes. The other events use `SHORT`, and start just before a renewal
-/// is due.
+/// Lease lengths in milliseconds. Each scenario in `ROWS` names the one that its clients use. `DEFAULT` is the default
+/// lease of the client packages, which the documented table assumes. `SHORT` is for events that block writes for a few
+/// seconds at most. With `SHORT`, the test starts the event just before a renewal is due, so that even a brief event
+/// can disturb the renewal.
 const DEFAULT: u64 = 30_000;
 const SHORT: u64 = 15_000;
 

@@ -67,9 +67,10 @@ impl<'a> Client<'a> {
                 seat.steps_aside
             });
             while self.pause() && self.seat(|seat| seat.steps_aside) {}
-            // After a clean release, some clients keep their owner name. If a failover loses that release, they then
-            // find their own stale lock on the new primary. The first arm also reuses the request id, while the second
-            // takes a new one.
+            // Choose the identity for the next acquire. After a clean release, some clients keep their owner name on
+            // purpose: if a failover loses that release, they meet their own stale lock on the new primary. The first
+            // arm keeps the request id too, so the next acquire looks like a retry. In the second arm it gets a new id,
+            // and looks like a re-entry.
             match self.lane.style {
                 Style::Plain | Style::Shared | Style::Permits if is_released && steps_aside => {
                     continue;
@@ -155,8 +156,9 @@ impl<'a> Client<'a> {
             if succeeded(self.requests.release(held.token))? {
                 held.count -= 1;
             } else if held.watched.is_some() || !self.pause() {
-                // The release was refused. Give up if the run has ended, or if `WATCHDOG` renews the lock: dropping its
-                // connection lets the lease expire.
+                // The server refused the release. Normally the loop retries it, but not once the run has ended. A
+                // `WATCHDOG` holder does not retry either: returning closes its connection, which stops the renewals
+                // and lets the lease expire.
                 return Err(Lost);
             }
         }

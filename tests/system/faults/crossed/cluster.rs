@@ -126,7 +126,8 @@ impl Clustered {
         eventually("the nodes to agree", || {
             self.shard.0.iter().chain(&self.others).all(|node| {
                 let known = node.call("CLUSTER NODES");
-                // The primary's id appears on its own line and on those of its two replicas.
+                // A node that knows the whole shard lists the primary's id three times: on the primary's own line, and
+                // on those of its two replicas.
                 known.as_text().matches(&primary).count() == 3
                     && known.as_text().contains(" 2-16383")
                     && node
@@ -230,8 +231,8 @@ impl Clustered {
     fn crash(&mut self, restarts: bool, stage: &Stage, random: &mut Random) {
         stage.pin_holders();
         let replicated = self.shard.replicate(stage);
-        // Disconnect the replica that will be promoted, and give it a wrong password so that it cannot reconnect. The
-        // other replica keeps the primary writable.
+        // Make the replica that will be promoted miss the next writes: disconnect it, and give it a wrong password so
+        // that it cannot reconnect. The other replica stays connected, so the primary still accepts writes.
         ok(self.shard.successor(), "CONFIG SET masterauth wrong");
         self.shard.successor().call("CLIENT KILL TYPE master");
         stage.replace_holders(random);

@@ -78,8 +78,9 @@ impl Lane {
         self.style == Style::Shared && seat == CLIENTS_PER_LANE - 1
     }
 
-    /// The locks that the client with index `seat` acquires. The contended lock comes last, to test a key other than
-    /// the first, by which a cluster routes the request.
+    /// The indices of the locks that client number `seat` of this lane acquires. Normally that is just the lane's lock,
+    /// for which all its clients compete. With [`Style::Several`], a lock that only this client uses comes first. A
+    /// cluster routes a request by its first key, so this order tests waiting for a key that was not used for routing.
     pub(super) fn locks(self, seat: usize) -> Vec<usize> {
         match self.style {
             Style::Several => vec![LANES * (seat + 1) + self.index, self.index],

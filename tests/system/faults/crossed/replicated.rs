@@ -125,8 +125,9 @@ impl Replicated {
         stage.end_change();
     }
 
-    /// Crashes the primary with unreplicated grants, and promotes a replica. Returns whether the new primary accepted
-    /// writes before the old leases ended, so that a wrong grant could be detected.
+    /// Crashes the primary while it has unreplicated grants, and promotes a replica. Returns whether the new primary
+    /// accepted writes before the old leases ended. Only then could it have granted a lock to a second holder, so a
+    /// result of false means that the attempt should be repeated.
     fn crash(&mut self, restarts: bool, stage: &Stage, random: &mut Random) -> bool {
         stage.pin_holders();
         let replicated = self.shard.replicate(stage);
@@ -142,16 +143,17 @@ impl Replicated {
         stage.send_all_to(self.port());
         self.attach(1);
         if restarts {
-            // The new primary's pause in grants counts down only once it has a replica. Restart it either before or
-            // after that point.
+            // The new primary has paused grants, and the pause starts to count down only when a replica connects and
+            // makes the server writable. Randomly wait for that, to test restarts both before and during the countdown.
             if random.chance(50) {
                 self.wait_until_writable();
             }
             self.shard.restart_primary(stage, random);
         }
         self.wait_until_writable();
-        // Without a restart, the stale locks on the new primary should still be alive too. They are older than the lost
-        // grants, so measure from `replicated`.
+        // The attempt is useful only if the lost grants, made shortly before `began`, have not expired yet. Without a
+        // restart, also require this of the locks whose release was lost, which the new primary still has. Those are
+        // older, so measure from the earlier time `replicated`.
         let is_in_time = stage.leases_still_run(if restarts { began } else { replicated });
         self.shard.0.push(crashed.start());
         self.rejoin();
@@ -193,7 +195,8 @@ impl Replicated {
         let replicated = self.shard.replicate(stage);
         let (old, old_port) = (self.shard.primary(), self.port());
         self.proxy(old).cut_off_from_all_but(&[]);
-        // With the documented timeout, Sentinel fails over only after the primary refuses writes.
+        // Wait until the old primary refuses writes before promoting a replica. This imitates Sentinel, which does not
+        // fail over any sooner if it has the documented timeout.
         eventually("the primary to refuse writes", || good_replicas(old) == 0);
         stage.may_lose_writes_since(replicated);
         self.shard.0.rotate_left(1);

@@ -91,8 +91,9 @@ impl<'a> Requests<'a> {
                 let first = acquire.pending_since.unwrap_or(sent);
                 for key in self.lane.locks(self.seat) {
                     self.record(key, kind, first, Outcome::Granted(token));
-                    // The lock may have been granted as early as the first attempt. Record the last attempt separately,
-                    // since it restarted the lease.
+                    // The grant was recorded above with the time of the first attempt, since the server may have made
+                    // it that early. If the token came in the reply to a later retry, record that retry too, since it
+                    // restarted the lease.
                     if first < sent {
                         let is_inherited = acquire.ports.len() > 1;
                         let claim = Kind::Claim {
@@ -132,8 +133,9 @@ impl<'a> Requests<'a> {
         // machine.
         let ttl = (span - 3).max(TTL);
         let deadline = first + ttl * MS;
-        // If attempts went to several servers, the request may still be queued on one of them. It could be granted
-        // there later, while a reentrant client still uses the same owner name.
+        // If attempts went to several servers, the request may still be queued on one of them, and be granted there
+        // later. A reentrant client keeps its owner name, so it would gain a hold that it does not know of. Such a
+        // client therefore ignores the message and retries.
         let leaves_place = acquire.ports.len() > 1 && self.lane.style == Style::Reentrant;
         if leaves_place || deadline < self.stage.clock.now() + TTL / 2 * MS {
             return None;

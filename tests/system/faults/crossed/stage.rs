@@ -182,8 +182,8 @@ impl Stage {
         self.clock.now()
     }
 
-    /// Whether less than three quarters of the longest lease has passed since `began`. If so, a wrong grant made now
-    /// can still overlap with a lease from that time, and be detected.
+    /// Whether leases that started at time `began` still have time left: less than three quarters of `MAX_TTL` has
+    /// passed. The checker can detect a wrong grant only while the previous holder's lease is still running.
     pub(super) fn leases_still_run(&self, began: u64) -> bool {
         self.clock.now() < began + MAX_TTL * MS * 3 / 4
     }

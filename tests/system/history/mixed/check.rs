@@ -177,8 +177,9 @@ struct Grant {
     told: Vec<usize>,
     /// The requests that are assumed to have got this grant without receiving the reply.
     untold: Vec<usize>,
-    /// All requests that could belong in `untold`, if the history allows several choices. Checks must not assume that a
-    /// particular one of them was granted.
+    /// The candidates for `untold`, if several requests lost their replies and the history does not show which of them
+    /// got this grant. `untold` is then only a guess, so checks must not assume that a particular candidate was
+    /// granted.
     maybe: Vec<usize>,
 }
 
@@ -445,9 +446,12 @@ impl<'h> Checker<'h> {
         self.began[op].is_some_and(|began| began < grant.at)
     }
 
-    /// Handles a grant that has more holds than clients received replies for. Assigns each extra hold to a request from
-    /// `missed`, the owner's requests whose reply was lost. Returns the chosen requests, and all candidates of the
-    /// choices in which several requests fitted.
+    /// Finds the requests that got a hold under `grant` but never received the reply. If the replication stream shows
+    /// more holds than clients got replies for, each extra hold is matched to a request from `missed`, the owner's
+    /// requests whose reply was lost.
+    ///
+    /// Returns two lists: the matched requests, and every candidate for a hold that more than one request could
+    /// explain.
     fn find_untold(
         &self,
         grant: &Grant,
@@ -477,8 +481,9 @@ impl<'h> Checker<'h> {
                 }
                 let holders = || grant.told.iter().chain(&untold);
                 let is_reentrant = |op: &usize| ops[*op].mode() == Some(Mode::Reentrant);
-                // Whether a request that could have created the grant is known already. Its mode does not matter, since
-                // `LOCK.RACQUIRE` can create a grant too.
+                // Whether one of the requests matched so far could have created the grant. If none could, the request
+                // that we pick next must be able to. Reentrant requests count too, since `LOCK.RACQUIRE` of a free lock
+                // creates a grant.
                 let has_first = holders().any(|op| is_for_all(op) && came_before(op));
                 let other = holders().find(|op| !is_reentrant(op)).copied();
                 // A non-reentrant request cannot join an existing grant. So it must have arrived before all other
@@ -508,13 +513,15 @@ impl<'h> Checker<'h> {
                 if all.len() > 1 {
                     maybe.extend(all.iter().map(|(_, op)| *op));
                 }
-                // Pick the candidate that leaves the queue first, to keep the others for later grants.
+                // Pick the candidate that was unblocked or killed first. The others stayed in the queue longer, so they
+                // may be needed to explain later grants.
                 let found = all.into_iter().min_by_key(|(began, op)| {
                     let end = ops[*op].sent_away.and_then(|(by, _)| self.began[by]);
                     (end.unwrap_or(usize::MAX), *began)
                 });
                 let Some(found) = found else {
-                    // Report a partial grant if the owner had requested a superset of these locks.
+                    // No request explains this hold, which is a violation. If the owner had requested these locks
+                    // together with others, report it as a partly granted request.
                     let wanted_more = ops.iter().enumerate().any(|(op, wanted)| {
                         wanted.owner == grant.owner
                             && wanted.mode().is_some()
@@ -558,8 +565,8 @@ impl<'h> Checker<'h> {
                     ..
                 } => {
                     let grant = &self.grants[token];
-                    // Use only the write that created the grant, since a re-entry may have extended the deadline in
-                    // later writes.
+                    // Deadline minus ttl gives the server's time only for the write that created the grant. Skip later
+                    // writes, in which a re-entry may have extended the deadline.
                     let is_first = grant.unit == event.unit;
                     if is_first && grant.maybe.is_empty() && grant.request.is_none() {
                         made.push((at, deadline - self.ttl_of(grant)));
@@ -582,8 +589,8 @@ impl<'h> Checker<'h> {
             if made < low || made > high {
                 return self.wrong(Rule::Lease, at, "a lease that is too short or too long");
             }
-            // Widen the bounds by `ahead`, since the server's clock can be that many milliseconds ahead and then step
-            // back.
+            // The server's clock read `made` at this event. That clock can run up to `ahead` ms fast and then step
+            // back, so allow that margin before `spread_times` derives bounds for the neighbouring events.
             self.low[at] = low.max(made - ahead);
             self.high[at] = high.min(made + ahead);
         }
@@ -756,8 +763,9 @@ impl<'h> Checker<'h> {
                 && is_meant
                 && op.is_about(hold.token);
             let by_hand = op.kind == Kind::Delete;
-            // One release can explain the end of only one hold per lock. If it was already matched to a hold that may
-            // have ended for another reason, such as expiry, it can still explain this one.
+            // A release ends at most one hold per lock, so normally it cannot explain this hold if it was already
+            // matched to an earlier one. The exception is an earlier hold that may have ended by itself, for example by
+            // expiring. The release may then really have ended this hold.
             let is_new = by_hand || running.did.get(&key).is_none_or(|excused| *excused);
             if op.keys.contains(&key) && is_new && (by_owner || by_hand) {
                 running.did.insert(key, is_excused);
@@ -922,7 +930,8 @@ impl<'h> Checker<'h> {
             Some(owner) => holds[key]
                 .iter_mut()
                 .find(|hold| hold.is_shared && hold.owner == *owner),
-            // A shared lock's key deadline is derived from its shares, so it is not a renewal.
+            // The event changed the expiry time of a shared lock's key. That time just follows the deadlines of the
+            // individual holders, so there is no renewal to check.
             None if holds[key].iter().any(|hold| hold.is_shared) => return Ok(()),
             None => holds[key].first_mut(),
         };
@@ -970,7 +979,8 @@ impl<'h> Checker<'h> {
                     && hold.deadline > self.high[at]
                     && Some(hold.since) < self.began[running.op]
             });
-            // A duplicate release gets the same reply as the original.
+            // Whether this release duplicates one that succeeded recently. If so, the server must repeat the original
+            // reply, although the hold is gone.
             let was_done = op
                 .ends
                 .is_some_and(|named| self.is_remembered(&self.ended, &named, at));
@@ -1069,8 +1079,8 @@ impl<'h> Checker<'h> {
         if let Some(op) = asleep(self.ops(), &snapshot.queues, &rooms) {
             return self.wrong_of(Rule::Asleep, op, &format!("not granted at {at}"));
         }
-        // Grants that reached no client must have been undone by now. Skip owners that lost a connection, since the
-        // server may have sent their reply before it noticed.
+        // Grants that reached no client must have been undone by now. Skip owners that lost a connection: the server
+        // may have sent the reply before it noticed the disconnect, and then it rightly keeps the grant.
         let kept = holds.iter().flatten().find(|hold| {
             let is_unsure = |op: &Op| op.owner == hold.owner && op.outcome == Outcome::Gone;
             let grant = &self.grants[&hold.token];

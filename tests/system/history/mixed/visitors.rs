@@ -268,7 +268,8 @@ impl Run<'_> {
         let owner = self.visitors.all[index].owner.clone();
         let letter = match (wish.token, self.random.below(100)) {
             (Some(token), 0..70) => wish.release(&owner, token),
-            // Do not abandon a request with the long `QUEUE` time, since it would block the queue until it expires.
+            // Occasionally abandon the request without telling the server. Its queue entry then holds up other waiters
+            // until it expires, so never do this with the long `QUEUE` time, `KEEP`.
             (None, 0..6) if wish.keep != Some(KEEP) => return self.visitors.go_away(index),
             (None, 6..12) if wish.keep.is_some() => {
                 wish.is_leaving = true;
@@ -303,8 +304,8 @@ impl Run<'_> {
         if self.history.ops[*last].request <= Some(letter.request) {
             *last = op;
         }
-        // A pooled client can hold a lock without having received the token, so `rest` must not wait for such a grant
-        // to be undone.
+        // `rest` normally waits until the server has undone every grant whose token no client received. A pooled client
+        // can validly hold a lock before it has fetched the token, so exempt its owner from that wait.
         self.unsure.insert(owner.clone());
         let command = format!(
             "{} {}",

@@ -103,8 +103,9 @@ impl Checker<'_> {
         }
     }
 
-    /// Fills `self.stays`. A `QUEUE` retry that arrives while its request is definitely still queued extends the
-    /// interval of the attempt that queued it. Any other attempt starts a new interval.
+    /// Fills `self.stays`, which records the periods in which each request was definitely queued. If a `QUEUE` retry
+    /// arrives within such a period, the request keeps its position, so the retry extends that period. Any other
+    /// attempt starts a new period.
     fn find_stays(&mut self) {
         for questions in self.questions.values() {
             let mut first: Option<(usize, usize)> = None;
@@ -159,8 +160,9 @@ impl Checker<'_> {
         };
         let questions = self.questions.get(&request)?;
         let before = || questions.iter().filter(|question| question.began < at);
-        // Only a `QUEUE` attempt fixes the position of later retries. Without `QUEUE`, each duplicate joins the queue
-        // separately.
+        // Look for a `QUEUE` attempt whose queue entry definitely still exists at `at`. Later retries reuse that entry,
+        // so the request joined no later than that attempt. If there is none, even the latest attempt may have created
+        // the entry, since duplicates without `QUEUE` each join the queue separately.
         let is_sure = |question: &&Question| {
             self.is_kept(question.op) && self.stays.get(&question.op) > Some(&at)
         };
@@ -293,8 +295,9 @@ impl Checker<'_> {
             })
     }
 
-    /// Whether an attempt that arrived before event `before` got `token` in its reply. Only the first retry that
-    /// fetches the token of a `QUEUE` request may shorten the lease.
+    /// Whether an attempt that arrived before event `before` got `token` in its reply. The caller uses this to
+    /// recognise the first retry that fetches the token of a `QUEUE` request, since only that retry may shorten the
+    /// lease.
     fn was_told(&self, token: i64, before: usize) -> bool {
         let mut told = self.grants[&token].told.iter();
         told.any(|op| self.began[*op] < Some(before))
