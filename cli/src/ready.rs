@@ -45,8 +45,9 @@ fn wrong_login(node: &Node, info: &Value) -> Option<String> {
         other.is_ok_and(|other| Some(other.field("run_id")) == info_field(info, "run_id"))
     };
     let mut refusing = listed.iter().filter(|other| other.refuses_login());
-    // If this coordinator still has a majority, the nodes that reject its login have the wrong
-    // password. Then fail only if this host is one of them.
+    // Decide which host has the wrong password. If a majority accepts this coordinator's login, the rejecting nodes are
+    // at fault, so fail only if this host's own node is one of them. Without a majority, this coordinator may be at
+    // fault, so fail on any rejection.
     let voters = listed.iter().filter(|other| other.fault.is_none()).count();
     let culprit = if voters > listed.len() / 2 {
         refusing.find(is_this_one)

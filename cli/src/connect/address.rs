@@ -183,8 +183,8 @@ fn with_protocol(server: ConnectionInfo, version: &str) -> Result<ConnectionInfo
     Ok(server.set_redis_settings(settings))
 }
 
-/// Splits a comma-separated list of addresses. A password may contain commas, so after a URL a
-/// comma is a separator only if the next part has a scheme.
+/// Splits a comma-separated list of addresses. A password may contain commas. So after a URL, or anywhere in a list
+/// that contains `@`, a comma is a separator only if the next part has a scheme.
 fn split(list: &str) -> Vec<String> {
     let mut addresses: Vec<String> = Vec::new();
     for part in list.split(',') {

@@ -93,7 +93,8 @@ impl Options {
                 certificates.as_ref(),
             )?);
         }
-        // We use whichever Sentinel replies first, so all URLs must name the same database.
+        // The database number is taken from the URL of whichever Sentinel replies first. If the URLs differed, two runs
+        // could lock the same key in different databases.
         let mut databases = nodes.iter().map(|node| node.0.redis_settings().db());
         let first = databases.next();
         if service.is_some() && databases.any(|other| Some(other) != first) {

@@ -127,7 +127,8 @@ impl NodeTable {
         let number = slot.number;
         let source = self.find(|line| line.slots.iter().any(|range| range.contains(&number)));
         let named = slot.target.as_ref().unwrap_or(&self.own.id);
-        // The destination node may have been replaced by its replica since the migration began.
+        // A failover may have turned the destination node into a replica since the migration began, so use its current
+        // primary.
         let target = self.find(|line| line.id == *named);
         let target = target.map(|node| self.primary_of(node));
         let steps = match source.zip(target) {

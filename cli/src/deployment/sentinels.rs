@@ -10,8 +10,8 @@ use redis::{Value, cmd};
 /// monitors.
 pub(crate) const CHANNEL: &str = "__sentinel__:hello";
 
-/// If `last-ping-reply` and `last-ok-ping-reply` differ by at most this, they refer to the same
-/// `PING`. Consecutive pings are a second apart.
+/// The tolerance for comparing Sentinel's `last-ping-reply` with `last-ok-ping-reply`. Pings are a second apart, so two
+/// values this close refer to the same `PING`, which means that the latest reply was valid.
 const SAME_PING_MS: u64 = 300;
 
 /// A link counts as live if its last valid `PING` reply is newer than this. Sentinel pings every
@@ -153,7 +153,8 @@ impl View {
         let usable = self.peers.iter().filter(|peer| !peer.is_down()).count() as u64 + 1;
         let quorum = self.primary.number("quorum");
         let needed = quorum.max(all / 2 + 1);
-        // SENTINEL RESET drops dead peers, which lowers the majority but not the configured quorum.
+        // A failover needs both the configured quorum and a majority of the known Sentinels. SENTINEL RESET forgets
+        // dead peers, which lowers only the majority. So suggest it only if enough Sentinels are up for the quorum.
         let remedy = if usable < quorum {
             "Start the others, or new ones in their place.".to_owned()
         } else {

@@ -24,8 +24,9 @@ pub(super) fn needed_down_after_ms(lag_s: u64) -> u64 {
 /// Examines every server of the group. Returns the results, with the primary first, and the group's failover mechanism
 /// (such as Sentinel or the cluster).
 pub(super) fn examine(group: Group) -> (Vec<Member>, Supervisor) {
-    // Expect the credentials to work on every cluster node, since nodes redirect clients to each
-    // other.
+    // Choose how to report a server that rejects the user's credentials. Cluster clients are redirected between nodes,
+    // so the same credentials must work on all of them, and a rejection is an error (`Found::Named`). Outside a
+    // cluster, servers may have different credentials, so it is normally only a warning (`Found::Discovered`).
     let found = match group.supervisor {
         Supervisor::Cluster(_) => Found::Named,
         _ => Found::Discovered,

@@ -96,7 +96,8 @@ fn open_only_on_replica(
     }
     let kept = watch(replica)?.slots;
     let on_primary = read_table(primary)?.own.open_slots;
-    // Once the replica reaches this offset, it has closed every slot that the primary has closed.
+    // A lagging replica may still list a migration that the primary has finished. To avoid reporting that as stuck,
+    // wait until the replica reaches the primary's current offset, and then read its slots again.
     let offset = primary.server.info().ok()?.offset();
     let caught_up = wait_for("the replica to catch up", PROGRESS_TIMEOUT, || {
         let info = replica.server.info()?;

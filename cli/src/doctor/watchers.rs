@@ -32,8 +32,9 @@ pub(super) fn judge(members: &mut Vec<Member>, watch: Watch) -> (Replacement, Ve
         None => return (Replacement::Unknown, Vec::new()),
     };
     let lags = members.iter().filter_map(|member| member.number(MAX_LAG));
-    // Check the Sentinels against a `min-replicas-max-lag` of at most `USUAL_LAG_S`. If a higher value is unsafe, that
-    // is reported as a problem of the servers, not of the Sentinels.
+    // The higher the servers' `min-replicas-max-lag`, the higher the `down-after-milliseconds` that the Sentinels need.
+    // Cap the lag at `USUAL_LAG_S` for this check, so that an excessive lag is reported as a problem of the servers,
+    // not of the Sentinels.
     let lag_s = lags.filter(|lag| *lag > 0).fold(USUAL_LAG_S, u64::min);
 
     let (mut reports, mut times, mut can_promote) = (Vec::new(), Vec::new(), false);
@@ -62,8 +63,8 @@ pub(super) fn judge(members: &mut Vec<Member>, watch: Watch) -> (Replacement, Ve
     reports.extend(take_lost_replicas(members, &service));
     check_roles(members);
 
-    // One replica that rejects promotion can block every failover: Sentinel does not check for
-    // that, and picks the same replica again.
+    // Require every eligible replica to accept Sentinel's promotion commands. If one rejects them, Sentinel does not
+    // notice, and can pick that same replica in every failover attempt.
     let mut can_promote = Some(can_promote);
     for replica in members.iter_mut().skip(1) {
         replica.is_barred = replica.field("slave_priority") == "0";

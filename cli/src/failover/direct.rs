@@ -31,7 +31,8 @@ pub(super) fn promote(shard: &mut Shard, address: Address) -> Result<Address> {
 
 /// Aborts a failover that hangs with writes paused. Returns a message that describes the result.
 pub(super) fn abort(shard: &mut Shard) -> String {
-    // If a replica has taken over, aborting would make two primaries.
+    // Abort only if no replica has been promoted, and check that again afterwards. FAILOVER ABORT makes the old server
+    // a primary again, so the shard would otherwise have two.
     let aborted = shard
         .ensure_none_promoted()
         .and_then(|()| shard.old.call(("FAILOVER", "ABORT")))

@@ -56,7 +56,8 @@ fn redirect(replica: &mut Server, new: &Address, timeout: Duration) -> Result<()
             Some(refusal) if refusal.starts_with("NOPERM") => {
                 Err(Failure::new(status::REFUSED, refusal))
             }
-            // Retry: the replica refuses until it has learned that the new node is a primary.
+            // The replica refuses the command until it has learned that `new` is a primary. Return `UNREACHABLE`, which
+            // makes `wait_for` retry.
             Some(refusal) => Err(Failure::new(status::UNREACHABLE, refusal)),
         }
     })?;

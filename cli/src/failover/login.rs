@@ -31,8 +31,9 @@ pub(super) fn check(shard: &mut Shard, candidates: &[Address], checks: &mut Chec
     for new in candidates.iter().map(|address| old.at(address)) {
         let successor = logins.iter().find(|login| is_at(login, &new));
         for login in &logins {
-            // Test the future primary's credentials against the old primary, since a later failover back will need
-            // them. Its working replication link proves nothing, because the link may predate a password change.
+            // Test each server's replication credentials against the future primary, `new`. Test those of `new` itself
+            // against `old`, since a later failover back will need them. That `new` is replicating now proves nothing,
+            // because it may have connected before a password change.
             let primary = if is_at(login, &new) { old } else { &new };
             login.try_at(primary, checks)?;
             if !login.uses_tls && successor.is_some_and(|successor| successor.uses_tls) {

@@ -110,7 +110,8 @@ pub(super) fn carry_out(checked: Checked) -> Result<()> {
         shard.old.node
     ));
 
-    // The roles have changed, so a step that fails no longer stops the later ones.
+    // The replica has been promoted. From here on, run the remaining steps even if one fails, so that the shard is not
+    // left half reconfigured.
     if matches!(plan, Plan::Plain(_)) {
         shard.repoint_replicas(&address);
     }
@@ -141,8 +142,8 @@ fn find(target: &Target, options: &Options, checks: &mut Checks) -> Result<Group
     };
     let named = entry.node.clone();
     let group = entry.group();
-    // Refuse a replica's address, so that repeating a command by mistake does not move the primary
-    // again.
+    // Without `--to`, refuse a replica's address. After a failover, the old primary's address is a replica's, so this
+    // keeps an accidentally repeated command from moving the primary again.
     if let Some(primary) = group.servers.first().filter(|primary| !primary.is_entry) {
         let fact = format!("{named} is a replica: its primary is {}", primary.node);
         match options.to {

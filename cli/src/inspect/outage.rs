@@ -29,8 +29,8 @@ impl OutageCheck {
         server: &mut Connection,
         rates: &BTreeMap<String, f64>,
     ) -> Result<Option<String>> {
-        // `LOCK.DOCTOR` reads the configuration files, so skip it while the server is granting
-        // locks.
+        // A server that is granting locks has no outage, so skip `LOCK.DOCTOR` then. That command is costly, because it
+        // reads the configuration files.
         let is_granting = ["grants", "handovers", "votes"]
             .iter()
             .any(|name| rates.get(*name).is_some_and(|rate| *rate > 0.0));

@@ -111,8 +111,8 @@ impl Scanner {
             let problem = format!("{}: {command} failed: {refusal}", self.node);
             match command {
                 "SCAN" | "LOCK.INFO" => snapshot.add_gap(problem),
-                // In an empty database no LOCK.INFO is sent, so this error is what reveals a
-                // missing module.
+                // "unknown command" suggests that the module is missing, so mark the list of locks as incomplete.
+                // LOCK.INFO would fail too, but it is never sent if the database is empty.
                 "LOCK.WATCHED" if refusal.contains("unknown command") => snapshot.add_gap(problem),
                 _ => snapshot.problems.push(problem),
             }
@@ -238,7 +238,8 @@ impl Pass<'_> {
         }
         let mut replies = BTreeMap::new();
         for (&key, mut reply) in keys.iter().zip(self.server.pipeline(&commands)?) {
-            // MOVED for a key found on this node means that its slot is still being imported.
+            // The key was found on this node, so MOVED means that the node is still importing its slot. Repeat the
+            // request after ASKING, which makes the node serve it.
             if error_code(&reply) == Some("MOVED") {
                 self.send("ASKING", None::<&str>)?;
                 reply = self.server.send(cmd(name).arg(key).arg(count))?;

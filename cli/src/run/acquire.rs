@@ -66,8 +66,8 @@ pub(super) async fn acquire(
         let since = *first_refusal.get_or_insert_with(Instant::now);
         match client::probe(target, options).await {
             Ok(client::Probe::Busy) => return Ok(None),
-            // The probe itself got the lock for 1 ms. Other machines may have seen it as busy and skipped the job, so
-            // this machine must try again.
+            // The probe, a `LOCK.ACQUIRE` with a 1 ms lease, found the lock free and took it. Other machines may have
+            // seen the lock as busy in that moment and skipped the job. So try again, or the job might run nowhere.
             Ok(client::Probe::Granted) => {}
             Err(failure) => {
                 if failure.status != status::UNREACHABLE

@@ -60,7 +60,8 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
     if signals.was_interrupted() && !is_handled {
         signals::die_of(Signal::SIGINT);
     }
-    // systemd treats death by TERM as a clean stop, but exit status 143 as a failure.
+    // If TERM stopped the run, re-raise it instead of exiting with status 143. systemd treats death by TERM as a clean
+    // stop, but that status as a failure.
     if signals.was_terminated() && ending.status == signals::exit_status(Signal::SIGTERM as i32) {
         signals::die_of(Signal::SIGTERM);
     }
@@ -133,8 +134,8 @@ async fn release(lock: LockGuard, options: &Options, timing: Timing) -> Result<(
         .within(lock.ttl())
         .kill_at(end)
         .min(Instant::now() + TIMEOUT);
-    // Renew first to detect a lost lock. If an operator released it without REQID, the server would
-    // treat our release as a duplicate and report success.
+    // Renew first, because the release alone may not reveal a lost lock. If an operator has released the lock without
+    // REQID, the server treats our release as a duplicate of theirs, and reports success.
     if !options.quorum
         && let Ok(Err(Error::Lost)) = timeout_at(deadline.into(), lock.extend(lock.ttl())).await
     {

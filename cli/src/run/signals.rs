@@ -56,7 +56,8 @@ impl Signals {
 
     /// Drains pending signals, so that `was_interrupted` and `was_terminated` are up to date.
     pub(super) async fn note_arrivals(&mut self) {
-        // Wait briefly, because Tokio polls for signals when the runtime is idle.
+        // Use a short timeout rather than a single poll. Tokio picks up pending signals when the runtime is idle, so a
+        // poll that does not wait could miss them.
         while timeout(Duration::from_millis(1), self.next()).await.is_ok() {}
     }
 

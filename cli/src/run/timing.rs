@@ -25,8 +25,8 @@ impl Timing {
         }
         let is_grace_chosen = grace.is_some();
         let grace = grace.unwrap_or(MAX_DEFAULT_GRACE.min(ttl / 5));
-        // Limit the grace period, so that a renewal has time to finish before TERM is due. A renewal starts when two
-        // thirds of the lease are left.
+        // A renewal starts when two thirds of the lease are left. If it has not succeeded, the job gets TERM when only
+        // `grace` plus the margin is left. Limit `grace`, so that the renewal has time to finish in between.
         if grace > ttl / 3 {
             return Err(Failure::usage(format!(
                 "--grace must be at most a third of {option}"

@@ -46,7 +46,8 @@ fn use_every_subcommand(primary: &Server, connect: impl Fn(&str) -> Command) {
     by("operator", &format!("release job:1 --token {token}")).succeeds();
     assert_eq!(waiter.status(), Some(3));
     for denial in primary.call("ACL LOG").items() {
-        // The cluster client of redis-rs always sends CLIENT SETINFO, and ignores the reply.
+        // CLIENT SETINFO is the only command that the ACL may have denied. That denial is harmless: the cluster client
+        // of redis-rs always sends the command, and ignores the reply.
         assert_eq!(*denial.field("object"), "client|setinfo");
     }
 }
@@ -94,7 +95,8 @@ on_servers! {
 
         fail_over_under_a_job(&cluster.nodes[MASTERS + home], |arguments| redis_lock(&cluster.nodes[home], arguments));
 
-        // Migrate a lock, but leave the migration of its slot unfinished.
+        // Move a lock to another node, but leave the migration of its slot unfinished. `list` and `show` must still
+        // find the lock, although its new node does not own the slot yet.
         let third = (home + 2) % MASTERS;
         let (key, _) = homes.into_iter().find(|(key, _)| cluster.slot_of(key).1 == third).unwrap();
         let (slot, _) = cluster.slot_of(key);

@@ -138,7 +138,8 @@ on_servers! {
         last.call("SENTINEL RESET locks");
         wait_until("only the replica to be found", || {
             let has_replica = !last.call("SENTINEL REPLICAS locks").items().is_empty();
-            // A delayed hello message can make this Sentinel rediscover a stopped peer. If so, reset it again.
+            // The remaining Sentinel must forget the peers that were shut down. A delayed hello message can make it
+            // rediscover one after the reset, so reset it again if it lists any.
             let has_peers = !last.call("SENTINEL SENTINELS locks").items().is_empty();
             if has_peers {
                 last.call("SENTINEL RESET locks");

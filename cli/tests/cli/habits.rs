@@ -22,7 +22,8 @@ fn only_a_last_h_asks_for_help() {
             .succeeds()
             .contains("Usage:")
     );
-    // These lines result from `-h $HOST` with an empty variable.
+    // These command lines result from `-h $HOST` with an empty variable. Each must be a usage error, because printing
+    // help with status 0 would hide the mistake from a script.
     for line in [
         "-h doctor",
         "-h -p 1 doctor",

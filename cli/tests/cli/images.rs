@@ -322,8 +322,9 @@ on_servers! {
         becomes(saved, 0);
         becomes(other, 0);
 
-        // On the host with the old password, update only the password that its coordinator sends. That coordinator then
-        // reaches a majority, but the host's own node still rejects every coordinator's login.
+        // The host `stale` has restarted with the old password. Update only the password that its coordinator sends, so
+        // that the other two nodes accept it. The node on `stale` still expects the old password and rejects every
+        // coordinator, so the host must still fail its readiness check.
         call(stale.port, "CONFIG SET quorum.password new");
         wait_until("a majority", || call(stale.port, "LOCK.QINFO job").field("voting").as_int() == 2);
         stale.readiness().fails(1, &format!("{} refuses the login", stale.port));

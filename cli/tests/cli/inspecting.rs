@@ -62,7 +62,8 @@ on_servers! {
             }
         }
 
-        // This user exists only on the coordinator.
+        // Create a user on the coordinator only. `show` can then get the holder from the coordinator, but cannot log in
+        // to a node to read the queue, so it must show the waiters as unknown.
         separate.call("ACL SETUSER local on >secret ~* +@all");
         let (text, error) = redis_lock(&separate, "show --quorum order:17").envs(login("local")).exits(0);
         assert!(text.contains("alice") && text.contains("waiters  ?"), "{text}");
@@ -110,7 +111,8 @@ on_servers! {
                 asked.info_number("quorum", "quorum_slow_nodes") == slow.len() as u64
             });
             wait_until("all nodes to vote", || *asked.call("LOCK.QINFO k").field("voting") == 3);
-            // Start from a coordinator that saw no slow votes, to show that the doctor queries every coordinator.
+            // Only the coordinator `asked` has seen slow votes. Run the doctor against another coordinator: it must
+            // still report those votes, because it queries every coordinator.
             let (text, _) = redis_lock(&quorum[1], "doctor").exits(status);
             for node in slow {
                 let finding = format!("slow votes from {}", address(node));
@@ -129,7 +131,8 @@ on_servers! {
         assert_eq!(release("a", token).json(1)["released"], false);
         assert_eq!(server.dbsize(), 1);
 
-        // `release` looks up one holder by its token, instead of listing all holders.
+        // Give the lock `b` over a thousand readers. `release` must look up the one to release by its token, instead of
+        // listing them all. The slow log shows which requests it sent.
         let shares = (1_000..2_001).map(|number| format!("LOCK.ACQUIRE b r{number} 600000 SHARED"));
         let tokens = server.raw().pipeline(shares);
         assert_eq!(release("b", tokens[1_000].as_int()).json(0)["owner"], "r2000");

@@ -157,9 +157,11 @@ on_servers! {
         assert_eq!(job.status(), Some(3));
     }
 
-    /// `run -n` still runs the job if its first request is refused, but the `LOCK.ACQUIRE` that it sends to confirm
-    /// that the lock is busy (the probe) succeeds. The proxy sends the first request to a server that is not granting
-    /// locks yet, and the probe to one where the lock is free.
+    /// Checks that `run -n` runs the job if the lock turns out to be free just after a refusal.
+    ///
+    /// The proxy routes the first request to a server that is not granting locks yet. `run` then sends a plain
+    /// `LOCK.ACQUIRE` (the probe) to confirm that the lock is busy. The proxy routes the probe to a second server,
+    /// which grants it, so `run` must acquire the lock again rather than skip the job.
     fn a_granted_probe_does_not_skip_the_job(flavour) needs(own_config) {
         let server = Server::build(flavour).without_follower().config("lock.max-ttl", "600000").start();
         let free = Server::start(flavour);

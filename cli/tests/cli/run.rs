@@ -175,8 +175,9 @@ on_servers! {
         redis_lock(&server, "run --ttl 30s job -- true").fails(77, "lock.max-ttl");
         redis_lock(&server, "run --at-least 20s job -- true").fails(77, "lock.max-ttl");
         redis_lock(&server, "run --at-least 10s other -- true").succeeds();
-        // With the default 30 s lease, TERM is due 9 s before the lease ends. That time must shrink when `lock.max-ttl`
-        // is lowered, or an 8 s lease would trigger TERM at once.
+        // The job starts with the default 30 s lease, for which `run` sends TERM when 9 s are left. Lowering
+        // `lock.max-ttl` then caps renewals at 8 s. `run` must scale the 9 s down too, or it would stop the job at
+        // once.
         let mut holder = Wrapper::holding(&mut redis_lock(&server, "run job --"));
         server.call("CONFIG SET lock.max-ttl 8000");
         let renewals = || server.info_number("lock", "lock_renewals");

@@ -79,8 +79,9 @@ on_servers! {
             let group = Pid::from_raw(wrapper.next_line().parse().unwrap());
             wrapper.signal(SIGWINCH);
             wrapper.prints("WINCH");
-            // Signal both the wrapper and the job, as systemd does. The wrapper is suspended
-            // meanwhile, so it sees the two signals as simultaneous however slowly this test runs.
+            // Signal both `redis-lock run` (the wrapper) and the job, as systemd does. The wrapper must not forward its
+            // signal, or the job would get it twice. Suspend the wrapper meanwhile, so that it sees the two signals as
+            // simultaneous however slowly this test runs.
             wrapper.signal(SIGSTOP);
             wrapper.signal(signal);
             killpg(group, signal).unwrap();

@@ -115,7 +115,8 @@ mod tests {
             (NOW - HOUR, &[NOW, NOW], NOW),
             (0, &[NOW, NOW], NOW),
             (u64::MAX, &[NOW, NOW], NOW + 20),
-            // The coordinator and one node have the same wrong clock, as if they shared a machine.
+            // The clocks of the coordinator and the first node are both an hour ahead, as if they shared a machine. The
+            // other two nodes are a majority, so the coordinator must follow their time.
             (NOW + HOUR, &[NOW + HOUR, NOW, NOW], NOW + 20),
             (NOW, &[NOW + HOUR, NOW, NOW - HOUR], NOW),
             (NOW, &[NOW + HOUR, NOW], NOW),

@@ -205,7 +205,8 @@ impl Health {
 
     /// Whether a round can still find a majority if it leaves these nodes out.
     pub fn can_spare(&self, nodes: NodeSet, now: MonotonicMicros) -> bool {
-        // Also leave out nodes that reply but refuse to vote, as they may after a restart.
+        // Besides failed and unresponsive nodes, exclude those that reply but refuse to vote, as they may after a
+        // restart. They cannot contribute to a majority either.
         let gone = self.those(|known| {
             known.is_gone(now) || (known.is_faulty && known.contact == Contact::Replied)
         });
@@ -334,8 +335,8 @@ mod tests {
         let (slow, now) = ([1].into_iter().collect(), MonotonicMicros(0));
         assert!(health.can_spare(slow, now));
         health.heard(2, Status::Fails("NOVOTE".to_owned()));
-        // A node that does not vote rejects `VOTE` but accepts `UNVOTE`, so its last message may have failed or
-        // succeeded.
+        // Node 2 now refuses to vote, so a majority needs the slow node 1. That must hold whether the last message to
+        // node 2 failed (as a `VOTE` would) or succeeded (as an `UNVOTE` would).
         for contact in [Contact::Failed, Contact::Replied] {
             health.contacted(2, contact);
             assert!(!health.can_spare(slow, now), "{contact:?}");

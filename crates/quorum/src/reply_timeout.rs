@@ -57,8 +57,9 @@ impl ReplyTimeout {
         let after =
             |moment: MonotonicMicros, micros| MonotonicMicros(moment.0.saturating_add(micros));
         let longest = after(self.start, LONGEST_WAIT);
-        // A slow node may be needed even after a majority has replied. A node that lacks the lock replies without an
-        // fsync, so its refusal always arrives before the confirmation from a slow node that has the lock.
+        // Decide whether to keep waiting for a slow node after a majority has replied. That majority may include a node
+        // that lacks the lock, and refuses quickly because it needs no fsync. A renewal then succeeds only if the round
+        // also waits for the slow node, which has the lock.
         let is_needed = match stake {
             Stake::Nothing => false,
             Stake::Reply => health.is_in_slow_majority(node, now),

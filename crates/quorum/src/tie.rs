@@ -68,15 +68,17 @@ impl Tie {
         }
     }
 
-    /// Whether the request may be in the queue of `node`. It is certainly not if the node refused it and no retry
-    /// followed.
+    /// Whether the request may be in the queue of `node`. A `VOTE` in the first round does not join the queue, so this
+    /// is false if the node refused that vote and the request was never retried.
     pub fn may_have_place(&self, node: usize) -> bool {
         self.is_repeated() || !self.refused.contains(node)
     }
 
     /// Returns the nodes that the round should stop waiting for. If a majority has replied but too few granted the
-    /// lock, and all remaining nodes are in `down`, it returns those nodes. From round number `ROUNDS` on, it returns
-    /// the empty set, in case a node has recovered.
+    /// lock, and all remaining nodes are in `down`, it returns those nodes.
+    ///
+    /// From round number `ROUNDS` on, it returns the empty set. The request is then about to give up, so it waits in
+    /// case one of those nodes has recovered.
     pub fn not_worth_waiting_for(&self, nodes: Nodes, down: NodeSet) -> NodeSet {
         let (granted, majority) = (self.granted.count(), nodes.majority());
         let is_divided = granted < majority && granted + self.refused.count() >= majority;

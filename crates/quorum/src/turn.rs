@@ -22,11 +22,12 @@ impl Turn {
         self.is_notified = false;
     }
 
-    /// Returns the nodes on which the lock is free, if they are a minority. The caller undoes its votes on those nodes
-    /// at once, because a vote would occupy the lock there and prevent the holder's renewal from restoring its hold.
+    /// Returns the nodes on which the lock is free, if they are a minority. Another client then probably holds the
+    /// lock, and its next renewal will restore its hold on these nodes. A vote for this waiter would block that, so the
+    /// caller undoes its votes there at once.
     ///
     /// Returns `None` until some node has voted for this request in a failed round. Before that, a minority usually
-    /// just means that the notification from a nearby node arrived before the others.
+    /// just means that the lock was released, and a nearby node's notification arrived before the others.
     pub fn free_minority(&self, nodes: Nodes) -> Option<NodeSet> {
         let is_minority = (1..nodes.majority()).contains(&self.free.count());
         (self.had_vote && is_minority).then_some(self.free)

@@ -39,8 +39,8 @@ pub(super) fn around(start: &Member, members: &[Member]) -> Group {
 /// Discovers the shard that contains `entry`, the server at the address that the user gave.
 pub(super) fn around_entry(entry: &Node, members: &[Member]) -> Result<Group> {
     let mut group = around(identify(entry, members)?, members);
-    // From this host, the announced address may reach a different server. Check that, so that the
-    // wrong server is never failed over.
+    // Check that the address which `entry` announces really leads to `entry`. From this host it may reach a different
+    // server, and a failover would then act on the wrong one.
     let own = Known::read(entry.clone());
     let is_other = |known: &&Known| known.is_entry && known.info.is_ok() && !known.is(&own);
     if let Some(other) = group.servers.iter().find(is_other) {

@@ -51,7 +51,8 @@ struct Refused {
 }
 
 pub(super) fn check(server: &mut Server, info: &Info, occasion: Occasion) -> Result<Vec<Risk>> {
-    // Try ACL DRYRUN once first, so that a missing permission adds only one entry to the ACL log.
+    // Check with a single request that we may run ACL DRYRUN. `dry_run` pipelines many of them, and without the
+    // permission each one would be recorded as a denial in the ACL log.
     server.call(("ACL", "DRYRUN", "default", "INFO"))?;
     let mut risks = Vec::new();
     let unknown = dry_run(server, &[FRAMING, GENERATED])?.unknown;
@@ -175,8 +176,8 @@ fn has_one_user(server: &mut Server) -> bool {
     users.is_ok_and(|users| items(&users).len() == 1)
 }
 
-/// Returns the advice for a restricted default user. More rights are suggested only if that user is
-/// disabled, since its clients, which may be anonymous, would get them too.
+/// Returns the advice for a restricted default user. It suggests granting that user more rights only if the user is
+/// disabled. If it is enabled, its clients, which may be anonymous, would get those rights too.
 fn remedy(server: &mut Server) -> &'static str {
     let Ok(user) = server.call(("ACL", "GETUSER", "default")) else {
         return "The remedy depends on whether that user is on or off.";

@@ -1,6 +1,6 @@
 //! `redis-lock failover --before-stop`, the stop hook: delays a server's shutdown until its shard can work without it.
 //!
-//! The server stops even if the hook fails, so giving up leaves the shard as it would be without the hook.
+//! The hook cannot prevent the shutdown. If it fails or gives up, the server stops as it would without the hook.
 
 mod observer;
 mod poller;

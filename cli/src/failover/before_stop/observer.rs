@@ -206,7 +206,8 @@ impl Observer {
                 && upstream.is_none_or(Info::is_primary)
                 && primary.is_none_or(|primary| history(primary) == history(info)),
             is_candidate: info.field("slave_priority") != "0",
-            // INFO does not distinguish writing the first append-only file from a later rewrite.
+            // Redis ignores TERM while it writes its first append-only file. INFO does not distinguish that from a
+            // later rewrite, so treat any running, scheduled or failed rewrite as an unfinished first file.
             has_unfinished_file: info.field("aof_enabled") == "1"
                 && (info.field("aof_rewrite_in_progress") == "1"
                     || info.field("aof_rewrite_scheduled") == "1"

@@ -1,7 +1,7 @@
-//! Notices the promotion of a replica before the Sentinels are known.
+//! Detects that a replica has replaced the stopping primary while the stop hook is still looking for the Sentinels.
 //!
-//! Finding a Sentinel takes up to two seconds. After a bare `SENTINEL FAILOVER`, the old primary
-//! would spend that time acknowledging writes that are lost.
+//! That search takes up to two seconds. If somebody has just sent `SENTINEL FAILOVER`, the old primary still
+//! acknowledges writes, which will be lost. So the hook must not delay its shutdown until the search ends.
 
 use super::observer::is_successor;
 use super::rules::Obstacle;
@@ -25,7 +25,8 @@ pub(super) fn unless_replaced<T: Send + 'static>(
     let sender = Arc::new(sender);
     for address in info.replicas() {
         let (mut replica, mut own) = (Server::new(own.at(&address)), Server::new(own.clone()));
-        // A weak reference, so that polling ends with `work`.
+        // Give the polling thread only a weak reference. The strong one is dropped when `work` returns, which ends the
+        // loop below.
         let sender = Arc::downgrade(&sender);
         thread::spawn(move || {
             let _ = interruptions().thread_block();

@@ -14,8 +14,8 @@ const NODE_TIMEOUT: &str = "cluster-node-timeout";
 
 /// A margin for rounding, since `INFO` reports the uptime in whole seconds.
 const ROUNDING: Duration = Duration::from_secs(1);
-/// Another primary can have voted in the stopping server's last failover only if it started at least this much earlier
-/// than that server.
+/// How much longer than the stopping server another primary must have been running to count as a recent voter. The vote
+/// took place before the stopping server last started, so a primary that started along with it cannot have taken part.
 const SAME_START: Duration = Duration::from_secs(3);
 
 /// Estimates for how much longer the cluster will refuse to vote for a failover of `node`, because it voted for one

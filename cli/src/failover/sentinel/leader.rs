@@ -59,8 +59,8 @@ impl Sentinel {
     /// Starts the failover unless it is running or done. Called repeatedly, because Sentinel
     /// refuses or aborts a failover while its view of the replicas is slightly stale.
     pub(super) fn ensure_started(&mut self, option: Option<&str>) -> Result<()> {
-        // Check in this order, so that a failover that ends between the two requests is not
-        // repeated.
+        // Ask first whether a failover is running, and then whether the primary has changed. In the opposite order, a
+        // failover that ended between the two requests would be missed by both, and a second one would be started.
         if !self.is_failing_over()? && self.successor()?.is_none() {
             self.server
                 .call(("SENTINEL", "FAILOVER", &self.service, option))?;
@@ -78,7 +78,7 @@ impl Sentinel {
         if self.progress != Progress::Started {
             return Ok(());
         }
-        // After a promotion, a reset would make Sentinel forget the new primary.
+        // Do not reset Sentinel if it has already promoted a replica, because it would forget that new primary.
         shard.ensure_none_promoted().map_err(|failure| {
             failure.context("Sentinel goes on with the failover, and the quiet time will apply")
         })?;

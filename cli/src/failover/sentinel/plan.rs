@@ -43,7 +43,8 @@ pub(in crate::failover) fn plan(
     let can_coordinate = major >= Some(9_u32);
 
     let mut needs = [PROMOTION, SUPERVISION].concat();
-    // The Sentinel of Valkey 9.0.0 sends FAILOVER ABORT in every failover (valkey#2779).
+    // The Sentinel of Valkey 9.0.0 sends FAILOVER ABORT in every failover (valkey#2779), so its user needs permission
+    // for FAILOVER too.
     needs.extend((version == "9.0.0").then_some(FAILOVER));
     match sentinels_lack(shard, &needs) {
         Ok(lacks) => lacks.into_iter().for_each(|lack| checks.refuse(lack)),
@@ -69,8 +70,8 @@ pub(in crate::failover) fn plan(
 
 fn lack_for_pausing(old: &mut Server) -> Result<Option<Failure>> {
     let user = old.node.user().to_owned();
-    // A failed ACL DRYRUN can be ignored: the failover tries CLIENT UNPAUSE before it changes
-    // anything.
+    // If ACL DRYRUN fails, assume that we may run CLIENT UNPAUSE. That is safe because the failover tries the command
+    // before it changes anything.
     let denied = rights::denied_to(old, &user, &[UNPAUSE]).unwrap_or_default();
     Ok(rights::lack(old, &PAUSING_NEEDS)?.or(rights::refusal(old, &user, &denied)))
 }

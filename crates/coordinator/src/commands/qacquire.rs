@@ -35,7 +35,8 @@ impl Command<Clients> for QuorumAcquire {
         let owner_arg = OwnerArg::parse(required(&mut args)?.bytes())?;
         let ttl = ttl(required(&mut args)?.bytes())?;
         let options = Options::parse(&mut args, &[Word::Block, Word::Shared, Word::Limit])?;
-        // A quorum cannot enforce `LIMIT`: two different majorities could each see a free permit.
+        // Reject `LIMIT`, which a quorum cannot enforce. Each holder needs only a majority of the nodes, so the total
+        // number of holders could exceed the limit although no single node exceeds it.
         let is_shared = match options.shared {
             None => false,
             Some(Mode::Shared { limit: None }) => true,

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::mem;
 use std::rc::Rc;
 
-/// The maximum number of queued messages. A node remembers only the last 10,000 ended attempts, so resending a full
-/// backlog overwrites at most a fifth of them.
+/// The maximum number of queued messages. A node remembers the last 10,000 ended attempts in order to refuse their late
+/// votes, and each resent message can displace one of them. With this limit, a full backlog displaces at most a fifth.
 const CAPACITY: usize = 2_000;
 
 /// A message whose key is longer than this is not queued. That limits the memory that a backlog can use.

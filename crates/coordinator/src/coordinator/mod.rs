@@ -415,8 +415,9 @@ impl Coordinator {
         Some(reply)
     }
 
-    /// Handles the result of the `STATUS` that was sent to an unresponsive node in place of `vote`. Sends the vote now,
-    /// unless the round is already decided or the `STATUS` went unanswered. Then the vote counts as failed.
+    /// Continues a `vote` that was held back because its node was unresponsive. The node was sent `STATUS` first, and
+    /// `sent` is the result. If the `STATUS` went unanswered or the round is already decided, the vote counts as
+    /// failed. Otherwise the vote is sent now.
     fn before_vote(&mut self, tag: Tag, vote: Message, sent: Sent, now: MonotonicMicros) {
         let open = self.rounds.get_mut(&tag.round);
         match (open.filter(|running| running.round.is_undecided()), sent) {
@@ -514,8 +515,8 @@ impl Coordinator {
             Step::Reply(outcome) => Some(*outcome),
             Step::Send { .. } => None,
         });
-        // Handle the outcome first. It decides whether the request keeps waiting, which the messages below tell the
-        // nodes.
+        // Handle the outcome before encoding the messages. The outcome decides whether the request keeps waiting, and
+        // each `UNVOTE` below has to tell its node whether to keep the request queued.
         if let Some(outcome) = outcome {
             self.conclude(round, outcome, now);
         }
@@ -589,7 +590,8 @@ impl Coordinator {
         if waiter.is_none() {
             return;
         }
-        // A node that granted the lock has already removed the request from its queue.
+        // Remove the request from the nodes' queues. If it acquired the lock, skip the nodes that voted for it, because
+        // a grant already removes the queue entry.
         let is_acquired = matches!(outcome, Outcome::Acquired { .. });
         let winner = self.rounds.get(&pending.round).filter(|_| is_acquired);
         let nodes: Vec<usize> = (0..self.nodes.count())

@@ -61,8 +61,8 @@ impl Coordinator {
             return;
         };
         let missed = || (0..self.nodes.count()).filter(|node| running.round.has_failed(*node));
-        // Do not resend a release that a majority missed. The lock is then still held, and the client's own retry must
-        // find it, or the client would be told that it had lost the lock.
+        // Do not resend a release that a majority missed, because the client will retry it. If the resent release freed
+        // the lock first, that retry would find no lock, and the client would be told that it had lost it.
         if running.outcome == Some(Outcome::Released) || missed().count() >= self.nodes.majority() {
             return;
         }

@@ -36,8 +36,8 @@ impl Coordinator {
         let elapsed = Duration::from_micros(now.0.saturating_sub(pending.start.0));
         let pause = match outcome {
             Outcome::NotAcquired if !task.is_blocking() => Some(STRAGGLER_TIMEOUT),
-            // The round found the lock free, but could not take it because it had undone its votes early. Retry at
-            // once, even if the client's timeout has passed.
+            // This round sent `UNVOTE` right behind `VOTE`, expecting the lock to be held, and so could not acquire it.
+            // But the lock turned out to be free on a majority. Retry at once, even if the client's timeout has passed.
             Outcome::NotAcquired
                 if running.round.is_withdrawn() && pending.turn.has_come(self.nodes) =>
             {
@@ -157,6 +157,9 @@ impl Coordinator {
 
     /// Ends the round of a non-blocking acquire early if its votes are split and the only outstanding replies are from
     /// nodes that are down. Otherwise every retry among competing requests would take a whole node timeout.
+    ///
+    /// From round number `ROUNDS` on (see `quorum::tie`), the request is about to give up, so the round waits for those
+    /// nodes anyway, in case one has recovered.
     pub(super) fn skip_nodes_that_are_down(&mut self, number: Number, now: MonotonicMicros) {
         let Some(pending) = self.requests.get(&number) else {
             return;
@@ -203,7 +206,8 @@ impl Coordinator {
 fn max_poll_interval(running: &Running, now: MonotonicMicros) -> Duration {
     let took = now.0.saturating_sub(running.round.start().0);
     let rest = MAX_POLL_INTERVAL.max(4 * Duration::from_micros(took.min(LONGEST_WAIT)));
-    // Poll well before the nodes drop the place, which they do after ten times `keep_ms`.
+    // A node drops a waiter that has not retried for ten times `keep_ms`. Limit the pause to half of that, so that the
+    // waiter stays queued.
     let keep_ms = running.waiter.as_ref().map_or(0, |waiter| waiter.keep_ms);
     rest.min(5 * Duration::from_millis(keep_ms))
 }

@@ -19,7 +19,8 @@ impl Coordinator {
             return;
         }
         let Some(&number) = self.waiting.get(&since) else {
-            // The waiter is gone. Remove its place, which blocks the next waiter.
+            // The request is no longer waiting, but the node still has it queued. Remove that entry, or it would block
+            // the next waiter.
             let place = self.place(since);
             return self.send_leave(node, Rc::new(leave_command(key, &place)));
         };

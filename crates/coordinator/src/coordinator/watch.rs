@@ -121,7 +121,8 @@ impl Coordinator {
                 LogLine::Notice(change.text)
             });
         }
-        // Without a majority, keep the last known clock offset.
+        // Recompute the correction of this server's clock only while a majority of the nodes votes. With fewer clock
+        // readings, `compare` would discard the last known correction.
         if self.health.voting() >= self.nodes.majority() {
             self.clock.compare(&self.health.clocks(), self.nodes);
         }

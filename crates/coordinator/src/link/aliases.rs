@@ -24,8 +24,8 @@ pub(super) fn alias_of(command: &Cmd) -> Option<Cmd> {
     let message = args.next()?;
     let mut alias = Cmd::new();
     if message == b"STATUS" {
-        // `STATUS` has no deprecated name, so send a dummy vote with a ttl of 0 instead. It has no effect, and its
-        // error shows whether the node would accept a real vote.
+        // `STATUS` has no deprecated name, so send a dummy vote instead. Its ttl of 0 is invalid, so the node grants
+        // nothing, but the error that it returns shows whether it would accept a real vote.
         alias.arg(&["LOCK.QVOTE", "lock.quorum", "status", "0", "0", "0"]);
         return Some(alias);
     }

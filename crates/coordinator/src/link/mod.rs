@@ -281,10 +281,12 @@ impl<T: Copy> Link<T> {
                 open.report_overdue(now, &mut self.reports);
                 match (open.is_stalled(now), open.is_logged_in()) {
                     (true, true) => {
-                        // Reset the connection if a `VOTE` is outstanding. Otherwise TCP could deliver it long after a
-                        // partition has healed, when the node may have forgotten that it must refuse that vote. In
-                        // other cases, close normally so that TCP still delivers pending releases: the coordinator does
-                        // not resend a release that a majority missed.
+                        // Reset the connection if a `VOTE` is outstanding. Otherwise TCP could deliver the vote long
+                        // after a partition has healed. The node may have forgotten by then that the round is over, and
+                        // would grant a hold that nobody releases.
+                        //
+                        // In other cases, close normally so that TCP still delivers pending releases. That matters
+                        // because the coordinator does not resend a release that a majority missed.
                         if open.awaits_vote() {
                             open.socket.transport.reset_on_close();
                         }
@@ -363,8 +365,9 @@ impl<T: Copy> Link<T> {
                 Some(Expected::Late(tag, due)) => {
                     self.retry_after = 0;
                     let sent = match Sent::of(value) {
-                        // The node rejected the command's name. Report a timeout instead of retrying under the other
-                        // name, because the retry would arrive after newer requests.
+                        // The node rejected the name of an overdue command. A command that is not overdue would be
+                        // resent under its other name (see `aliases.rs`), but this one would then arrive after newer
+                        // requests. So report a timeout instead.
                         Sent::Failed(error) if rejects_name(&error) => {
                             Sent::Unknown(TIMED_OUT.to_owned())
                         }

@@ -279,7 +279,8 @@ impl Read for Source<'_> {
         let error = match read {
             Ok(0) => ErrorKind::UnexpectedEof.into(),
             Ok(count) => {
-                // After a short read, wait for the next readiness event instead of reading again.
+                // A short read from an unbuffered transport means that the socket is empty. Record that, so that no
+                // further read is tried until the next readiness event.
                 *self.is_drained = count < len && self.transport.is_unbuffered();
                 *self.left -= count;
                 return Ok(count);

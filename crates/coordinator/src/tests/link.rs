@@ -308,7 +308,8 @@ fn a_node_that_hangs_up_is_not_connected_to_in_a_hurry() {
     let mut play = Play::new("127.0.0.1", "");
     play.send(1, true);
     drop(play.logged_in());
-    // The first reconnect has no backoff, since the old connection may just have been stale.
+    // The node has closed the first connection. The link reconnects at once, since that connection may just have been
+    // stale. When the node closes the second one too, the link must wait before it tries again.
     drop(play.logged_in());
     play.turn_until("end", |play| play.link.fd().is_none().then_some(()));
     for _ in 0..100 {
@@ -330,7 +331,8 @@ fn a_node_that_refuses_fails_requests_at_once_or_when_it_refuses_again() {
         matches!(&replies[0], (1, Sent::Failed(reason)) if reason.contains("refused")),
         "{replies:?}"
     );
-    // As the backoff grows, each request still fails, whether or not it waits for a reconnect.
+    // The node keeps refusing connections, so the reconnect backoff grows. Each request must still get a result, either
+    // at once or when the next connection attempt fails.
     for tag in 2..9 {
         let before = play.replies.len();
         play.send(tag, true);

@@ -313,8 +313,9 @@ fn a_minority_delays_split_votes_by_one_timeout_at_most() {
     assert_eq!(play.ask(one_round()), ("no", 30));
 }
 
-/// When a lock is on only two of three nodes, requests wait for the slow one of the two. They do so although the node
-/// that lacks the lock, having nothing to store, refuses at once and completes a majority of replies.
+/// The lock is on the fast node 0 and the slow node 2. Node 1 has lost it, and refuses at once because it has nothing
+/// to write. So a majority (nodes 0 and 1) replies quickly, but with only one confirmation. Each request must keep
+/// waiting for node 2, and then succeed.
 #[test]
 fn a_lock_on_a_bare_majority_outlasts_a_slow_majority() {
     let mut play = Play::new([Yes(0), Disk(500), Disk(500)]);
@@ -379,8 +380,8 @@ fn a_message_that_waited_for_a_login_goes_out_only_while_its_round_is_undecided(
     );
 }
 
-/// A release that was held up by a slow login is not sent once its client has disconnected. The client may have
-/// released the lock through another coordinator and acquired it again.
+/// A release that was held up by a slow login is not sent once its client has disconnected. The client may since have
+/// released and reacquired the lock through another coordinator, and the old release would end that new hold.
 #[test]
 fn a_release_that_waited_for_a_login_does_not_go_out_after_its_client() {
     let mut play = Play::new([Yes(0), Login(700), Login(700)]);
@@ -418,16 +419,19 @@ fn whatever_the_nodes_do_a_round_takes_two_seconds_at_most_and_leaves_nothing() 
         play.nodes[random.usize(..3)] = kinds[random.usize(..kinds.len())];
         let task = [one_round(), renew(), RELEASE, Task::Info][random.usize(..4)];
         let (_, took) = play.ask(task);
-        // The extra 1 ms is for `one_round`: if its first round fails at once, it starts another when its `BLOCK 1`
-        // ends.
+        // Allow 1 ms extra for `one_round()`, which is an acquire with `BLOCK 1`. If its first round fails at once, a
+        // second round starts 1 ms later, and can take the full time.
         assert!(took <= LONGEST + TIMEOUT + 1, "{task:?} took {took} ms");
     }
     play.pass(6_000);
     assert!(play.coordinator.is_idle() && play.coordinator.next_wakeup().is_none());
 }
 
-/// A waiter times out with nil rather than `NOQUORUM` if the lock is free on only one slow node. Its retries send that
-/// node `UNVOTE` right behind `VOTE`, and the timeout of the `UNVOTE` must not count as a failed vote.
+/// Node 0 is slow and grants the lock, node 1 is slow and refuses it, and node 2 is down. A majority replies, so a
+/// waiter must time out with nil rather than `NOQUORUM`.
+///
+/// The waiter's retries send node 0 an `UNVOTE` right behind each `VOTE`. If the timeout of that `UNVOTE` were mistaken
+/// for a failed vote, only one valid reply would be left, and the result would be `NOQUORUM`.
 #[test]
 fn a_wait_for_a_lock_that_is_free_on_one_slow_node_ends_with_nil() {
     for block in (400..1_500).step_by(50) {

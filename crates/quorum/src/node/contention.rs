@@ -1,7 +1,7 @@
 //! Statistics on a node's queues, for monitoring. No vote depends on them.
 //!
-//! A place contains the arrival time of its request. So the reported wait keeps counting if the request loses its place
-//! and rejoins, or if this node restarts.
+//! Waiting times are measured from a request's arrival at its coordinator, which sends that time with every retry. So
+//! they are not reset if the request drops out of the queue and rejoins, or if this node restarts.
 
 use super::queue::Extent;
 use lock::fence::Token;

@@ -48,8 +48,9 @@ pub struct Holder<'a> {
 impl Memory {
     /// Undoes a vote. If the attempt held the lock, returns its token and the lock's remaining state.
     ///
-    /// If `waiter` has a `keep_ms` of 0, it leaves the queue. Otherwise it stays queued, or joins the queue if its hold
-    /// was just released. In that last case it already knows that the lock is free, and is not notified.
+    /// `waiter` is the queue entry of the attempt's request. If its `keep_ms` is 0, the request leaves the queue.
+    /// Otherwise the request is still waiting, so it joins the queue if this call released its hold. It gets no
+    /// notification for that release, because the vote has already shown its coordinator that the lock is free here.
     pub(crate) fn unvote(
         &mut self,
         found: &Found<'_>,

@@ -38,6 +38,7 @@ impl Promises {
             Promised::Nothing => false,
             Promised::Exclusive(holder, until) => *holder != attempt && *until >= now,
             Promised::Shared(..) if is_shared => false,
+            // `attempt` wants the lock exclusively, so any unexpired share of another attempt conflicts with it.
             // Checking the two latest deadlines is enough, because at most one of them belongs to `attempt` itself.
             Promised::Shared(_, ends) => ends
                 .iter()

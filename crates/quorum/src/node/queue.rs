@@ -204,9 +204,9 @@ impl Queue {
         }
     }
 
-    /// Drops timed-out waiters from the front of the queue. The coordinator of such a waiter is presumed dead, so its
-    /// other waiters are dropped too, unless they were refreshed more recently. Otherwise each of them would block the
-    /// queue for another timeout.
+    /// Drops timed-out waiters from the front of the queue. When a waiter times out, its coordinator is presumed dead.
+    /// So that coordinator's other waiters are dropped too, or each would block the queue for another timeout. Waiters
+    /// that have retried more recently than the timed-out one are kept.
     fn drop_silent(&mut self, now: MonotonicMillis) {
         while let Some((place, waiting)) = self.places.first_key_value()
             && waiting.until() < now

@@ -125,8 +125,9 @@ pub struct Window {
 }
 
 impl Window {
-    /// Whether `now` is inside the window. Afterwards, another owner may have the lock. An `at` in the future means
-    /// that the server has restarted, which closes the window.
+    /// Whether less than `within` milliseconds have passed since `at`, so that the hold may still be restored. After
+    /// that, another owner may have the lock. Also returns false if `at` is in the future, which means that it was read
+    /// before a restart reset the monotonic clock.
     fn is_open(&self, now: MonotonicMillis) -> bool {
         let passed = now.0.checked_sub(self.at.0);
         passed.is_some_and(|passed| passed < self.within)

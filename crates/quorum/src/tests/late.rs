@@ -82,7 +82,8 @@ impl World {
             hold: None,
         };
         let mut nodes = vec![Node::default(); count];
-        // This node grants higher tokens than the coordinators propose, so they have to align the nodes with `SETTLE`.
+        // Make node 0 grant higher tokens than the coordinators propose. The nodes then disagree on the token, so the
+        // history also exercises `SETTLE`.
         nodes[0].highest = 1 << 30;
         Self {
             now: 0,
@@ -267,7 +268,8 @@ impl World {
     }
 
     fn tell(&mut self, client: usize, outcome: Outcome) -> Result<(), &'static str> {
-        // Some holders pause for longer than their lease.
+        // Choose the pause before the client's next request. One time in four it may exceed the lease, so that some
+        // locks expire.
         let longest = if self.random.random_ratio(1, 4) {
             2 * TTL
         } else {

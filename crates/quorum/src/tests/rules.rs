@@ -191,7 +191,8 @@ fn the_highest_token_is_written_back_before_the_client_is_told() {
     assert_eq!(all_answer(&mut round, &[granted(5), granted(9)]), []);
     let steps = round.replied(2, granted(7), at(1));
     assert_eq!(steps, [settle(0, 5, 9), settle(2, 7, 9)]);
-    // A node that replies after token 9 was chosen is told to store 9 too, even though its own token is higher.
+    // Nodes 0 to 2 are a majority, so the round has chosen their highest token, 9. Node 3 then grants 11, too late to
+    // change that choice, and must be told to store 9 too.
     assert_eq!(round.replied(3, granted(11), at(2)), [settle(3, 11, 9)]);
     assert_eq!(round.replied(3, granted(9), at(3)), []);
     let steps = round.replied(2, granted(9), at(4));
@@ -215,7 +216,8 @@ fn a_node_that_does_not_store_the_token_is_no_member() {
         let steps = all_answer(&mut round, &[granted(5), granted(9)]);
         assert_eq!(steps, [settle(0, 5, 9)]);
         assert_eq!(round.replied(0, reply, at(1)), []);
-        // The third node can still complete the majority.
+        // Node 0 did not confirm token 9, so only node 1 counts as storing it. Node 2 decides the round: its grant
+        // completes a majority, and its refusal fails the acquire.
         let mut other = round.clone();
         let steps = other.replied(2, granted(9), at(2));
         assert_eq!(steps, [Step::Reply(acquired(9, LONGEST - 2))]);
@@ -299,13 +301,15 @@ fn a_write_back_that_takes_too_long_is_a_failure() {
 fn a_round_fails_as_soon_as_it_is_clear_why() {
     let (no, bad, lost) = (NodeReply::Refused, NodeReply::Failed, NodeReply::Unknown);
     for (replies, outcome) in [
-        // A majority has refused, or has failed.
+        // The round must end as soon as three of the five nodes have refused (`NotAcquired`), or three have failed or
+        // timed out (`NoQuorum`, written as `None` here).
         (&[no, no, no][..], Some(Outcome::NotAcquired)),
         (&[no, no, granted(5), no], Some(Outcome::NotAcquired)),
         (&[bad, lost, no, bad], None),
         (&[bad, lost, lost], None),
-        // After the first three replies, a grant is impossible. The round goes on until it knows whether a majority has
-        // granted or refused (`NotAcquired`) or not (`NoQuorum`).
+        // In these cases the first three replies already rule out a grant, but do not determine the outcome. The round
+        // must go on until three nodes have given a valid reply (`NotAcquired`), or three have failed or timed out
+        // (`NoQuorum`).
         (
             &[no, bad, lost, granted(5), granted(5)],
             Some(Outcome::NotAcquired),
@@ -425,7 +429,8 @@ fn a_renewal_counts_those_that_agree_on_the_hold() {
             steps[0],
             Step::Reply(Outcome::Renewed { token: told, .. }) if told == token(5)
         ));
-        // Node 1 has its token corrected only if its hold belongs to the same attempt as the majority's.
+        // Nodes 0 and 2 renewed the same hold, with token 5. If node 1 has that hold under token 6, it must get a
+        // `SETTLE` that corrects the token. If it has the hold of another attempt (`other`), it must get nothing.
         let settles = if second == other {
             vec![]
         } else {
@@ -491,7 +496,8 @@ fn a_renewal_says_why_it_failed() {
             "{replies:?}"
         );
     }
-    // After one `NoLock` and one timeout, the round waits, because the third reply decides the outcome.
+    // Node 0 lacks the lock and node 1 times out. The client may still hold the lock on nodes 1 and 2, so the round
+    // must wait for node 2 before it reports the lock as lost.
     let mut round = begin(renew(), 3);
     assert_eq!(all_answer(&mut round, &[NO_LOCK, lost]), []);
     assert_eq!(
@@ -538,7 +544,8 @@ fn a_release_is_carried_to_nodes_that_did_not_end_the_hold() {
         NodeReply::Unknown,
         NodeReply::Released(Attempt(2)),
     ] {
-        // The dissenting node gets an `UNVOTE` whether it replies before or after the outcome.
+        // Two nodes release the hold, and one replies `other`. That node may still have the hold, so it must get an
+        // `UNVOTE`, whether it replies before or after the round is decided.
         let mut round = begin(Request::Release { token: None }, 3);
         assert_eq!(all_answer(&mut round, &[RELEASED, other]), []);
         let steps = round.replied(2, RELEASED, at(0));
@@ -554,8 +561,8 @@ fn a_release_is_carried_to_nodes_that_did_not_end_the_hold() {
     let mut round = begin(Request::Release { token: None }, 3);
     let replies = [RELEASED, RELEASED, RELEASED];
     assert_eq!(all_answer(&mut round, &replies), [released]);
-    // Releases of different attempts do not add up to a majority. No `UNVOTE` is sent, because either node may have
-    // ended another hold of the same owner.
+    // Nodes 0 and 1 each release a hold, but of different attempts, so neither attempt has a majority. The round cannot
+    // tell which hold the client meant, and so must send no `UNVOTE`.
     let mut round = begin(Request::Release { token: None }, 3);
     let other = NodeReply::Released(Attempt(2));
     let told = Step::Reply(Outcome::NoLock);
@@ -797,7 +804,8 @@ proptest! {
         let unvoted = network.sent.iter().filter(|it| matches!(it, Message::Unvote { .. })).count();
         if let Outcome::Acquired { token, .. } = network.outcomes[0] {
             prop_assert_eq!(unvoted, 0);
-            // Nodes that replied after the client was told have the same token, unless they replied too late.
+            // Every working node that has the lock must end up with the client's token. The exception is a history that
+            // outlasts the lock's validity (`LONGEST`), after which the round stops correcting tokens.
             for (node, held) in network.holders() {
                 let is_told = matches!(plans[node].fate, Fate::Normal) && network.now < LONGEST;
                 prop_assert!(held == token || !is_told);

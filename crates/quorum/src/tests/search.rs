@@ -525,7 +525,8 @@ impl World {
             ttl: ttl * TICK,
             round,
             links: vec![Link::default(); nodes.count()],
-            // A client does not wait for the reply to a release before its next operation.
+            // Mark a release as answered from the start, so that the client can begin its next operation while the
+            // release is still in flight.
             told: matches!(request, Request::Release { .. }),
         }));
         self.execute_steps(setup, client, number, steps)
@@ -665,7 +666,8 @@ impl World {
     /// With `setup.tidy`, fails if a hold remains after all clients have finished and all messages have arrived.
     fn is_tidy(&self, setup: &Setup) -> Result<(), &'static str> {
         let is_over = |(state, script): (&Client, &[Op])| {
-            // A client that is granted nothing has nothing to release.
+            // A client has finished when it has run its whole script. It also finishes early if its acquire failed,
+            // because it then has nothing to renew or release.
             let is_through = state.rounds.len() == script.len()
                 || state.token.is_none() && !state.rounds.is_empty();
             is_through
@@ -716,13 +718,14 @@ impl World {
         };
         let holds = || {
             let node = &self.nodes[link];
-            // Even if the key is gone, the node may still reserve the lock in memory, and a message can end that
-            // reservation.
+            // A node whose key is gone may still reserve the lock in memory. Count that as a hold, because the message
+            // could end the reservation, and so still has an effect.
             node.hold().map_or(node.until().is_some(), |hold| {
                 usize::from(hold.owner) == client
             })
         };
-        // `holds` uses `link` as a node index, which is correct only in a symmetric setup.
+        // `holds` uses `link` as a node index, which is correct only if both clients use all nodes (`is_symmetric`). In
+        // other setups, assume that the message can still have an effect.
         self.is_symmetric && !is_awaited && !grants(mail.message) && !holds() && !may_be_granted()
     }
 
@@ -1108,8 +1111,8 @@ fn a_node_that_lost_its_state_waits_before_it_votes() {
     fails(Setup { delay: 0, ..right }, TWO_HOLDERS);
 }
 
-/// A forward jump of one node's wall clock, at any moment, never leads to two holders. It does if nodes rely on key
-/// expiry alone.
+/// Checks that a forward jump of one node's wall clock, at any moment, never leads to two holders. A second search lets
+/// the nodes rely on key expiry alone, and must find two holders.
 #[test]
 fn a_clock_that_is_set_lets_nobody_in() {
     let right = Setup {
@@ -1128,8 +1131,9 @@ fn a_clock_that_is_set_lets_nobody_in() {
     });
 }
 
-/// Shows a known limit: tokens can fall if a node loses its data while its highest token is ahead of the clocks by more
-/// than the time for which it then refuses to vote.
+/// Shows a known limit. A node grants a token that is far ahead of the clocks, and then loses its data. After a delay
+/// it votes again, taking its clock as its highest token. If the clock has not reached the forgotten token by then, the
+/// next holder can get a lower token.
 #[test]
 fn a_token_further_ahead_than_the_delay_is_forgotten_with_the_state() {
     fails(
@@ -1163,7 +1167,8 @@ fn nothing_stays_behind_when_every_message_has_arrived() {
         highest: &[0, 0, 0],
         ..TIDY
     });
-    // Without follow-up `UNVOTE`s, nodes with another token or a late vote would keep their holds.
+    // Disable the `UNVOTE`s that follow a release. The search must then find a leftover hold, on a node that had stored
+    // another token or that got the `VOTE` after the release.
     let fault = Some(Fault::ReleasesOnce);
     fails(Setup { fault, ..TIDY }, LEFT);
 }

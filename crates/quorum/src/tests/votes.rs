@@ -467,7 +467,8 @@ fn a_lock_whose_key_went_too_early_is_granted_to_nobody_else() {
     }
     let voted = node.vote(&later(11), &other, token(6), None, &mut fence);
     assert!(matches!(voted, Voted::Granted(..)), "{voted:?}");
-    // An explicit delete, unlike an early expiry, frees the lock at once.
+    // `other` now holds the lock, and its key is deleted. Unlike an early expiry, a delete frees the lock at once, so
+    // `first` must get it although the lease of `other` has not run out.
     node.key_deleted(LOCK, NOW);
     assert!(node.is_idle());
     let voted = node.vote(&later(12), &first, token(7), None, &mut fence);

@@ -135,9 +135,9 @@ impl Obstacle {
             // These are normal for a moment during a failover, which closes connections and briefly leaves the shard
             // without a primary.
             Self::NoReply | Self::NoPrimary => Duration::from_secs(2),
-            // These can clear within seconds. A new primary pauses grants only until it gets the old primary's
-            // `LOCK.QUIET PROOF`, and a stopping replica is unresponsive only during its final save.
-            // An isolated primary refuses renewals, so a longer wait would let leases expire.
+            // Wait a few seconds, in which these obstacles can clear. `LongQuiet` ends when a new primary gets the old
+            // primary's `LOCK.QUIET PROOF`, and `FrozenReplica` ends when a stopping replica finishes its final save.
+            // Do not wait longer, because an `Isolated` primary refuses renewals, so leases would expire.
             Self::LongQuiet | Self::FrozenReplica | Self::NoSentinel | Self::Isolated => {
                 Duration::from_secs(8)
             }
@@ -288,7 +288,8 @@ fn as_replica(report: &Report, own: Replica, rank: usize, progress: &Progress) -
     if report.is_failing_over() {
         return Step::Wait(Obstacle::Failover);
     }
-    // Redis ignores TERM while it writes its first append-only file.
+    // Wait until the server has written its first append-only file. Until then Redis ignores TERM, and would not shut
+    // down.
     if own.has_unfinished_file {
         return Step::Wait(Obstacle::OwnFile);
     }
@@ -301,8 +302,8 @@ fn as_replica(report: &Report, own: Replica, rank: usize, progress: &Progress) -
     if report.known <= report.needed {
         return Step::GiveUp(Obstacle::NoSpareReplica);
     }
-    // The primary still counts a replica that is frozen or saving, so count only replicas that also
-    // reply to us.
+    // Check that the primary has enough other replicas for `min-replicas-to-write`. Its own count still includes
+    // replicas that are frozen or saving before a shutdown, so count only those that also reply to us.
     let linked = report.linked_replicas();
     let others = primary.in_sync.saturating_sub(own.is_linked.into());
     if others.min(linked) < report.needed {

@@ -114,7 +114,8 @@ fn a_crowd_of_waiters_leaves_one_slow_node_time_for_the_renewals_that_need_it() 
     world.stop(2);
     add_shards(&mut world)?;
     world.servers[1].sync = 500;
-    // Node 2 comes back with none of the locks.
+    // Node 2 was down while the locks were acquired, so it has none of them. Their renewals therefore need the slow
+    // node 1, and must succeed although the waiters' retries compete for that node.
     world.start(2);
     world.pass(16_000)?;
     assert_eq!((world.holders(), world.waiters()[0]), (SHARDS, STANDBYS));
@@ -161,8 +162,11 @@ fn waiters_ask_less_often_as_the_nodes_get_slower_and_keep_their_places() -> Ver
     Ok(())
 }
 
-/// A waiter gets a released lock promptly even if all notifications are lost. One node lacks the lock, so the waiter's
-/// periodic retries undo their votes early and cannot win. A full round must follow once they find it free.
+/// Checks that a waiter gets a released lock promptly even if all notifications are lost.
+///
+/// The first client acquires the lock while node 2 is down. Node 2 returns, and a second client waits. Its periodic
+/// retries find the lock free only on node 2, so they undo their votes at once and cannot acquire it. After the
+/// release, one such retry finds the lock free on a majority, and a normal round must follow immediately.
 #[test]
 fn a_waiter_that_is_never_called_gets_a_lock_that_was_on_a_bare_majority() -> Verdict {
     let mut world = World::new(3, 30_000, 0);
@@ -179,8 +183,10 @@ fn a_waiter_that_is_never_called_gets_a_lock_that_was_on_a_bare_majority() -> Ve
     Ok(())
 }
 
-/// With one near and two distant nodes, a waiter needs only one round to get a released lock. The near node's
-/// notification arrives long before the others, and the retry that starts in between must be able to take the lock.
+/// Checks that a waiter needs only one round to get a released lock if node 0 is near and the other two are distant.
+///
+/// Node 0 notifies the waiter long before the others, so the waiter retries while the lock seems free on only a
+/// minority. That retry must keep its votes, because the release reaches the distant nodes ahead of it.
 #[test]
 fn a_hand_over_at_a_distance_takes_one_round() -> Verdict {
     let mut world = World::new(3, 30_000, 0);

@@ -201,8 +201,9 @@ fn only_a_temporary_error_causes_a_resend() -> Verdict {
     Ok(())
 }
 
-/// The lock is on nodes 0 and 1, and node 0 misses the release. Only node 1 confirms it, which is too few for an
-/// `UNVOTE`. So the release itself has to be resent to node 0, and that happens only if it has a token.
+/// A client acquires a lock on nodes 0 and 1, and releases it while node 0 is down. Only node 1 confirms the release.
+/// The coordinator follows up with `UNVOTE` only if a majority confirms, so it has to resend the release itself to
+/// node 0. It must do so only if the release has a token, since it could otherwise end the owner's next hold.
 #[test]
 fn a_lock_on_a_bare_majority_is_released_on_the_returning_node_only_by_its_token() -> Verdict {
     for (sends_tokens, expected) in [(true, Ok(())), (false, Err(BLOCKED))] {

@@ -389,7 +389,7 @@ impl World {
                     self.renewals.insert((self.now + BACKOFF, client));
                 }
                 (_, Some(_)) => return Err(LOST),
-                // The reply to a release.
+                // The client has no hold and was granted none, as after a release, so there is nothing to check.
                 (_, None) => {}
             }
         }
