@@ -302,7 +302,8 @@ pub(super) fn primary_stops_after_sentinel_failover(site: &mut Deployment) {
 
 pub(super) fn primary_fails_over_on_sigterm(site: &mut Deployment) {
     ok(site.primary(), "CONFIG SET shutdown-on-sigterm failover");
-    terminate(site.servers.remove(0));
+    let log = terminate(site.servers.remove(0)).log();
+    assert!(log.contains("Perform auto failover to replica"), "{log}");
     site.wait_for_successor();
     assert!(
         site.primary()
