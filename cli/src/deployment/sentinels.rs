@@ -39,7 +39,7 @@ pub(crate) fn overhear(node: &Node) -> Result<(Address, String)> {
         }
         _ => None,
     }
-    .ok_or_else(|| Failure::failed(format!("{node}: {CHANNEL} has a message of no Sentinel")))
+    .ok_or_else(|| Failure::failed(format!("{node}: invalid Sentinel message on {CHANNEL}")))
 }
 
 /// A server or a Sentinel, as a Sentinel sees it.

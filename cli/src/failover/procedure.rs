@@ -149,7 +149,9 @@ fn find(target: &Target, options: &Options, checks: &mut Checks) -> Result<Group
         match options.to {
             Some(_) => {}
             None if options.dry_run && options.before_stop => {}
-            None if options.dry_run => checks.warn(format!("{fact}, which a real run has to name")),
+            None if options.dry_run => {
+                checks.warn(format!("{fact}. Without --dry-run, give the primary's URL"))
+            }
             None => return Err(Failure::failed(fact)),
         }
     }
