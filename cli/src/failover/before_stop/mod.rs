@@ -141,8 +141,8 @@ impl Hook {
 
     fn follow_rules(&mut self) -> Result<()> {
         let mut progress = Progress::default();
-        // The result of the failover checks. It is discarded when the shard changes, since the
-        // checks may have failed only because a replica was leaving.
+        // The result of the failover checks. It is discarded whenever `stable_since` is reset, since the checks may
+        // have failed only because a replica was leaving.
         let mut checked: Option<Result<Checked>> = None;
         let (mut obstacle, mut obstacle_since) = (None, Instant::now());
         let (mut replicas, mut steady_since) = (0, Instant::now());

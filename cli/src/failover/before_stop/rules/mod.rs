@@ -2,9 +2,9 @@
 //! I/O and reads no clock.
 //!
 //! Several servers of a shard can run their hooks at the same time, and the hooks do not communicate. Instead they take
-//! turns, using the primary's clock. Each second is assigned to one replica, which may stop only at the start of that
-//! second. The primary may begin a failover only in the middle of a second. So each hook sees the effect of the
-//! previous one before it acts.
+//! turns, using the primary's clock. Each second is assigned to one connected replica, whose turn to stop is the start
+//! of that second. The primary may begin a failover only in the middle of a second. The gaps give each hook time to see
+//! the effect of the previous one.
 
 #[cfg(test)]
 mod tests;
@@ -80,7 +80,7 @@ pub(super) struct Sentinel {
     pub(super) replicas_live: usize,
 }
 
-/// The state that `failover --before-stop` keeps between polls.
+/// What the stop hook knows besides the latest [`Report`]: its timers, and facts from earlier polls.
 #[derive(Default)]
 pub(super) struct Progress {
     /// The time left in which a failover may begin.
@@ -129,7 +129,8 @@ pub(super) enum Obstacle {
 }
 
 impl Obstacle {
-    /// How long `failover --before-stop` waits for this obstacle to clear before it gives up.
+    /// How long `failover --before-stop` waits for this obstacle to clear before it gives up. `Duration::MAX` means
+    /// that only the overall time limit applies.
     pub(super) fn patience(self) -> Duration {
         match self {
             // These are normal for a moment during a failover, which closes connections and briefly leaves the shard
