@@ -150,7 +150,7 @@ fn find(target: &Target, options: &Options, checks: &mut Checks) -> Result<Group
             Some(_) => {}
             None if options.dry_run && options.before_stop => {}
             None if options.dry_run => {
-                checks.warn(format!("{fact}. Without --dry-run, give the primary's URL"))
+                checks.warn(format!("{fact}. Without --dry-run, give the primary's URL"));
             }
             None => return Err(Failure::failed(fact)),
         }
