@@ -95,16 +95,16 @@ impl From<RedisError> for Failure {
     }
 }
 
-/// Part of the error from a server that has reached `maxclients`. It arrives as the reply to the
-/// first command, which may be `AUTH`.
+/// Part of the error text from a server that has reached `maxclients`. This error is recognised by its text, because it
+/// can arrive as the reply to `AUTH`, and would then look like a failed login.
 const FULL: &str = "max number of clients";
 
 pub(crate) fn is_full(error: &RedisError) -> bool {
     error.to_string().contains(FULL)
 }
 
-/// Whether a timeout error already states its cause. The client library reports connection failures
-/// as timeouts.
+/// Whether a timeout error says that connecting or the TLS handshake failed. The client library reports these failures
+/// as timeouts, but "no reply in time" would be a misleading message for them.
 fn names_cause(timeout: &RedisError) -> bool {
     let text = timeout.to_string();
     text.contains("cannot connect") || text.contains("TLS handshake")

@@ -6,7 +6,7 @@
 //! the subcommand's module. That function returns an exit status, or a `Failure`, whose message
 //! goes to standard error.
 //!
-//! The subcommands share three modules:
+//! The main modules that the subcommands share are:
 //!
 //! - `connect` opens a `Connection` to the target: directly, through Sentinel, or in a cluster.
 //! - `inspect` reads and formats locks for `list`, `show` and `top`.
@@ -74,7 +74,7 @@ pub fn main() -> ExitCode {
     })
 }
 
-/// Runs `redis-lock-top`, which exits with 2 for a wrong option and with 1 for any other failure.
+/// Runs `redis-lock-top`, which exits with 2 if the command line cannot be parsed, and with 1 for any other failure.
 pub fn top_main() -> ExitCode {
     let words: Vec<_> = env::args_os().collect();
     let TopArguments {

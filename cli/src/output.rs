@@ -18,7 +18,7 @@ pub(crate) fn print_json(value: &impl Serialize) -> io::Result<()> {
     print([serde_json::to_string_pretty(value)?])
 }
 
-/// Aligns rows under their headings, and cuts nothing off.
+/// Formats a table as lines with aligned columns, starting with the headings. Long cells are not truncated.
 pub(crate) fn columns<const N: usize>(
     headings: [&str; N],
     rows: impl IntoIterator<Item = [String; N]>,

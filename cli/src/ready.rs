@@ -30,9 +30,9 @@ pub(crate) fn run(target: &Target) -> Result<u8> {
     Ok(status::OK)
 }
 
-/// Returns an error message if this host's password for coordinator logins differs from the other hosts', for example
-/// after a restart has undone a password rotation. Nodes that are merely down or not voting yet do not fail the check,
-/// because the first host to start would then never become ready.
+/// Returns an error message if a quorum node rejects the login of this host's coordinator, and this host may have the
+/// wrong password. That can happen when a restart undoes a password rotation. Nodes that are merely down or not voting
+/// yet do not fail the check, because the first host to start would then never become ready.
 fn wrong_login(node: &Node, info: &Value) -> Option<String> {
     if !coordinator::has_nodes(info) {
         return None;
@@ -45,9 +45,9 @@ fn wrong_login(node: &Node, info: &Value) -> Option<String> {
         other.is_ok_and(|other| Some(other.field("run_id")) == info_field(info, "run_id"))
     };
     let mut refusing = listed.iter().filter(|other| other.refuses_login());
-    // Decide which host has the wrong password. If a majority accepts this coordinator's login, the rejecting nodes are
-    // at fault, so fail only if this host's own node is one of them. Without a majority, this coordinator may be at
-    // fault, so fail on any rejection.
+    // Decide which host has the wrong password. If this coordinator can get votes from a majority, the nodes that
+    // reject its login are at fault, so fail only if this host's own node is one of them. Without a majority, this
+    // coordinator may be at fault, so fail on any rejection.
     let voters = listed.iter().filter(|other| other.fault.is_none()).count();
     let culprit = if voters > listed.len() / 2 {
         refusing.find(is_this_one)
@@ -61,8 +61,8 @@ fn wrong_login(node: &Node, info: &Value) -> Option<String> {
     ))
 }
 
-/// Returns the reason why the node cannot vote, if there is one. In most of these states the server
-/// rejects a vote request before the module sees it.
+/// Returns the reason why the node cannot vote on lock requests, if `info` shows one. The module's `INFO` fields are
+/// not enough, because the server itself can reject a vote request, for example while it is loading.
 fn obstacle(info: &Value) -> Option<String> {
     let text = |name| info_field(info, name);
     let number = |name| text(name).and_then(|text| text.parse::<i64>().ok());

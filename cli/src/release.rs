@@ -13,7 +13,7 @@ use serde_json::json;
 use std::ffi::OsString;
 use std::hash::{BuildHasher, RandomState};
 
-/// The highest `COUNT` for `LOCK.INFO` that every version of the module accepts.
+/// How many holders to request with `LOCK.INFO ... COUNT` at first. Version 0.1.1 of the module rejects a higher count.
 const PORTABLE_COUNT: i64 = 1_000;
 
 #[derive(Args)]
@@ -59,8 +59,8 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
     Ok(status::OK)
 }
 
-/// Fails if the server is a quorum node. Each node stores its vote for a quorum lock like an ordinary lock, but
-/// releasing that on one node would not free the quorum lock.
+/// Fails if `INFO` shows that the server has voted as a quorum node. A node stores its vote like an ordinary lock, but
+/// releasing the vote on one node would not free the quorum lock.
 fn ensure_no_quorum(server: &mut Connection) -> Result<()> {
     let info = server.send(cmd("INFO").arg("lock"))?;
     if info_field(&info, "lock_votes").is_some_and(|votes| votes != "0") {

@@ -11,7 +11,8 @@ use crate::reply::{error, items, text};
 const RISK: &str = "a restart in its old role can make two primaries";
 const START: &str = "whether the server starts after CONFIG REWRITE";
 
-/// Prefixes of the `LOCK.DOCTOR` notes about restart problems that exist with or without a rewrite.
+/// Prefixes of the `LOCK.DOCTOR` notes that are printed as warnings. They do not block the failover, because the
+/// restart problems that they describe exist with or without `CONFIG REWRITE`.
 const RESTART_WARNINGS: [&str; 4] = [
     "replicaof is set",
     "the loadmodule line",
@@ -23,7 +24,7 @@ fn has_file(server: &mut Server) -> Result<bool> {
     Ok(!server.info()?.field("config_file").is_empty())
 }
 
-/// Checks that each server would start after `CONFIG REWRITE`. Uses `LOCK.DOCTOR`, since only the
+/// Checks that each server with a configuration file would start after `CONFIG REWRITE`. Uses `LOCK.DOCTOR`, since the
 /// module can read the server's files and command line.
 pub(super) fn check_start(shard: &mut Shard, checks: &mut Checks) -> Result<()> {
     for server in shard.servers() {
@@ -31,7 +32,8 @@ pub(super) fn check_start(shard: &mut Shard, checks: &mut Checks) -> Result<()> 
             continue;
         }
         let node = server.node.clone();
-        // A module without `SETTINGS` is also too old to report restart problems.
+        // Use `LOCK.DOCTOR SETTINGS` as a version check. A module that rejects it is too old to report restart
+        // problems.
         match error(&server.send(("LOCK.DOCTOR", "SETTINGS"))?) {
             None => {}
             Some(refusal) if refusal.starts_with("ERR") => {
@@ -55,8 +57,9 @@ pub(super) fn check_start(shard: &mut Shard, checks: &mut Checks) -> Result<()> 
     Ok(())
 }
 
-/// Checks that our user may run `CONFIG REWRITE` on each server. If `ACL DRYRUN` is unavailable, a dry run warns about
-/// that. A real run does not, since [`rehearse`] tries the command anyway.
+/// Checks that our user may run `CONFIG REWRITE` on each server that has a configuration file. If `ACL DRYRUN` fails,
+/// `--dry-run` warns that the check was skipped. A real failover needs no warning, since [`rehearse`] tries
+/// `CONFIG REWRITE` anyway.
 pub(super) fn check_right(shard: &mut Shard, is_dry_run: bool, checks: &mut Checks) -> Result<()> {
     for server in shard.servers() {
         if !has_file(server)? {

@@ -50,7 +50,7 @@ pub(super) struct Shard {
 
 impl Shard {
     /// Builds the shard from the discovered `servers`, of which the first is the primary. Fails if the primary or one
-    /// of its directly connected replicas could not be queried.
+    /// of its directly connected replicas could not be queried, or if the primary's state rules out a failover.
     pub(super) fn new(servers: Vec<Known>, timeout: Duration, checks: &mut Checks) -> Result<Self> {
         let mut servers = servers.into_iter();
         let primary = servers.next().ok_or_else(|| Failure::failed("no server"))?;
@@ -136,8 +136,8 @@ impl Shard {
         Ok(replica.address.clone())
     }
 
-    /// Returns the replicas that Sentinel may promote. Fails if any is out of sync or lacks the
-    /// module.
+    /// Returns the replicas that Sentinel may promote. Fails if there are none, or if one of them is out of sync or
+    /// lacks the module.
     pub(super) fn candidates(&self) -> Result<Vec<Address>> {
         self.choose(None)?;
         let candidates = self

@@ -110,8 +110,8 @@ impl Collector {
         Ok(entry)
     }
 
-    /// Adds discovered nodes to the seeds, so that `top` keeps working if the original node goes
-    /// down.
+    /// Adds `nodes` to the addresses that are tried when reconnecting, so that `top` keeps working if the node that the
+    /// user named goes down.
     fn remember(&mut self, nodes: &[Node]) {
         for node in nodes {
             if self

@@ -1,4 +1,5 @@
-//! The state of one lock, parsed from the server's replies. All strings are escaped for a terminal.
+//! The state of one lock, parsed from the server's replies. Keys and owners are escaped, so that they are safe to print
+//! to a terminal.
 
 use crate::connect::Node;
 use crate::reply::{bytes, field, items, number, pairs, text};

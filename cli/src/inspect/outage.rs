@@ -1,6 +1,7 @@
 //! Detects a server that refuses all acquires.
 //!
-//! The server sends errors such as `NOREPLICAS` before the module sees the request, so `INFO lock` does not count them.
+//! The check uses `LOCK.DOCTOR`, because the counters in `INFO lock` miss some refusals: the server sends errors such
+//! as `NOREPLICAS` before the module sees the request.
 
 use crate::connect::Connection;
 use crate::failure::Result;

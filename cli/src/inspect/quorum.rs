@@ -30,7 +30,7 @@ pub(crate) enum Part {
     Node,
     /// A node whose module is too old to count the quorum's waiters.
     OldNode,
-    /// A node that does not vote yet, and so sees no new grants or waiters.
+    /// A recently started node that does not vote on lock requests yet, and so sees no new grants or waiters.
     StartingNode,
     /// A node that also runs a coordinator, which currently cannot get votes from a majority of the nodes.
     CutOffNode,

@@ -47,7 +47,8 @@ pub(super) struct Scanner {
     /// The `SCAN` cursor at which the next snapshot resumes.
     cursor: u64,
     is_complete: bool,
-    /// Locks that were held in the previous snapshot. The next snapshot reads them again.
+    /// The keys of locks that were held in the previous snapshot, up to `Search::limit` of them. The next snapshot
+    /// reads them again, since its part of the key scan may not include them.
     held: BTreeSet<Key>,
     previous: Option<(Instant, BTreeMap<String, u64>)>,
     outage_check: OutageCheck,
@@ -168,7 +169,7 @@ struct Pass<'a> {
     snapshot: Snapshot,
     watches: BTreeMap<Key, Vec<Watch>>,
     locks: BTreeMap<Key, Lock>,
-    /// For each command name, the first error reply that the command got.
+    /// The first error reply to each command, by command name. `WRONGTYPE` for a key that is not a lock is ignored.
     refusals: BTreeMap<&'static str, String>,
 }
 
@@ -200,7 +201,8 @@ impl Pass<'_> {
         self.search.limit.unwrap_or(MOST_SHOWN).min(MOST_SHOWN)
     }
 
-    /// Inspects `keys`, which may be of any type, and records those that are locks.
+    /// Inspects `keys`, which may be of any type, and records the locks that are held, contended or watched. Unless
+    /// `Search::foreign` is set, a lock written by other software is recorded only if it is contended or watched.
     fn read_locks<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>) -> Result<()> {
         let keys: Vec<&[u8]> = keys.filter(|key| !self.locks.contains_key(*key)).collect();
         for keys in keys.chunks(BATCH) {
@@ -238,8 +240,8 @@ impl Pass<'_> {
         }
         let mut replies = BTreeMap::new();
         for (&key, mut reply) in keys.iter().zip(self.server.pipeline(&commands)?) {
-            // The key was found on this node, so MOVED means that the node is still importing its slot. Repeat the
-            // request after ASKING, which makes the node serve it.
+            // The key was found on this node, so MOVED may mean that the node is still importing the key's slot. Repeat
+            // the request after ASKING, which makes an importing node serve it.
             if error_code(&reply) == Some("MOVED") {
                 self.send("ASKING", None::<&str>)?;
                 reply = self.server.send(cmd(name).arg(key).arg(count))?;

@@ -33,7 +33,7 @@ pub(crate) struct Entry {
     owner: Option<String>,
     token: Option<i64>,
     duration: Option<i64>,
-    /// For an entry about a wait, the owner of the lock that the request waited for.
+    /// The owner that held the lock exclusively when `owner` requested it, if known.
     holder: Option<String>,
 }
 

@@ -15,7 +15,8 @@ pub(crate) struct Snapshot {
     pub(crate) scan: Scan,
     /// The numeric fields of `INFO lock`, without their `lock_` prefix.
     pub(crate) figures: BTreeMap<String, u64>,
-    /// The increase per second of each field in `figures`. Empty in the first snapshot.
+    /// The increase per second of the fields in `figures`. Omits fields that have decreased, and is empty in the first
+    /// snapshot.
     pub(crate) rates: BTreeMap<String, f64>,
     /// The locks, sorted by number of waiters (highest first) and then by key.
     pub(crate) locks: Vec<Lock>,
@@ -35,7 +36,7 @@ pub(crate) struct Snapshot {
 #[derive(Default, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Scan {
-    /// Whether every key has been scanned at least once.
+    /// Whether every key has been scanned at least once, and `has_gaps` is false.
     pub(crate) is_complete: bool,
     /// Whether locks may be missing, for example because of an ACL error or an unreachable node.
     pub(crate) has_gaps: bool,
@@ -98,8 +99,8 @@ impl Snapshot {
         self.locks.iter_mut().for_each(Lock::doubt_waiters);
     }
 
-    /// Explains why a quorum node's counts are shown as `?`. No command has failed, so this is not
-    /// listed in `problems`.
+    /// If the server is a quorum node that may not know about all waiting clients, returns a message with its address
+    /// and the reason. The message is kept out of `problems`, because no command has failed.
     pub(crate) fn remark(&self) -> Option<String> {
         Some(format!("{}: {}", self.nodes.first()?, self.part.doubt()?))
     }

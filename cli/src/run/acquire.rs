@@ -81,8 +81,9 @@ pub(super) async fn acquire(
     }
 }
 
-/// Completes with an error once the target has been a replica for longer than `--failover-timeout`. Without this limit,
-/// the client library would wait indefinitely for a promotion, while cron starts more and more jobs.
+/// Completes with an error once the target is a replica in two consecutive checks, which are at least
+/// `--failover-timeout` apart. Cluster replicas do not count. Without this limit, the client library would wait
+/// indefinitely for a promotion, while cron starts more and more jobs.
 async fn demotion(target: &Target, options: &Options) -> Failure {
     let mut was_replica = false;
     loop {
@@ -99,7 +100,8 @@ async fn demotion(target: &Target, options: &Options) -> Failure {
 }
 
 /// Waits until enough of the lease remains to start a job and still stop it before the lease ends. A lock granted from
-/// the queue starts with a short lease, which the client library then extends to the full TTL.
+/// the queue can start with less than the full TTL, until the client library renews it. Returns the lock and the end of
+/// its lease.
 async fn claimed(lock: LockGuard, timing: Timing) -> Result<(LockGuard, Instant)> {
     loop {
         let end = lock.expires_at().ok_or_else(expired)?;

@@ -53,8 +53,8 @@ pub(super) async fn connect(target: &Target, options: &Options) -> Result<Locks>
     })
 }
 
-/// Warns if the server belongs to a quorum although `--quorum` was not given. Each host would then grant the lock
-/// independently. The check is skipped if the ACL user may not run `INFO`.
+/// Warns if the server is a coordinator of a quorum, although `--quorum` was not given. Each host of the quorum would
+/// then grant the lock independently. The check is skipped if the ACL user may not run `INFO`.
 fn warn_of_quorum(server: &mut Connection) {
     if server.is_coordinator
         && let Ok(info) = server.call(cmd("INFO").arg("quorum"))
@@ -85,9 +85,8 @@ pub(super) enum Probe {
 
 /// Sends a plain `LOCK.ACQUIRE` to check that the lock is really busy. Fails if the server is refusing all locks.
 ///
-/// The client library reports "busy" in the quiet time too, when the server pauses grants after a restart or failover.
-/// That is because its last request, which leaves the queue, gets nil in both cases. A plain request gets an error in
-/// the quiet time.
+/// The client library also reports "busy" in the quiet time, when the server pauses grants after a restart or failover.
+/// A plain request tells the two cases apart, because it gets a `QUIET` error for a free lock in the quiet time.
 pub(super) async fn probe(target: &Target, options: &Options) -> Result<Probe> {
     let mut request = cmd("LOCK.ACQUIRE");
     request

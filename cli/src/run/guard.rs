@@ -97,7 +97,8 @@ impl Guard {
         .write(&self.0)
     }
 
-    /// Cancels the pending kill, because the id of an empty process group can be reused.
+    /// Tells the guard process to exit without killing anything. Call this once the job is gone, because an unrelated
+    /// process group could reuse the job's id.
     pub(super) fn dismiss(&self) {
         // The write fails if the guard has already killed the job and exited.
         let _ = Order::default().write(&self.0);

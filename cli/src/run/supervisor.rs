@@ -58,8 +58,8 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Supervises the job until it has ended. Returns its exit status, or an error if the lock was lost, in which case
-    /// the job is stopped first.
+    /// Supervises the job until it has ended, and returns its exit status. If the lock is lost or its lease is about to
+    /// expire, stops the job and returns an error.
     pub(super) async fn run(mut self, signals: &mut Signals) -> Result<Ending> {
         loop {
             let status = self.job.poll();
@@ -97,8 +97,9 @@ impl<'a> Supervisor<'a> {
     /// error with the reason if the job must be stopped now.
     fn follow_lease(&mut self) -> std::result::Result<Instant, &'static str> {
         let now = Instant::now();
-        // Decide whether `--at-most` is the reason why the lease ends. Allow a margin, because the client library's
-        // deadline for it is slightly earlier than ours, especially with a quorum.
+        // Choose the error message: either `--at-most` has run out, or a renewal has failed. Compare with a margin,
+        // because the client library's `--at-most` deadline is slightly earlier than `self.limit`, especially with a
+        // quorum.
         let is_over = |limit| now + self.timing.margin >= self.timing.term_at(limit);
         let not_renewed = if self.limit.is_some_and(is_over) {
             "the time of --at-most is over"
@@ -120,8 +121,8 @@ impl<'a> Supervisor<'a> {
             .ok_or(not_renewed)
     }
 
-    /// Stops the job. Sends TERM unless the job has already received it, and then KILL after the
-    /// grace period or at the job's deadline, whichever comes first.
+    /// Stops the job. Sends TERM, and then KILL after the grace period or at the job's deadline, whichever comes first.
+    /// Skips TERM if both this process and the job have already received one.
     async fn stop(&mut self, signals: &mut Signals) -> Ending {
         let kill_at = self.job.deadline().min(Instant::now() + self.timing.grace);
         self.job.set_deadline(kill_at);

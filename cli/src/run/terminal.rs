@@ -1,8 +1,8 @@
 //! Lends the terminal to a job that needs it, for example to prompt for a password.
 //!
-//! The job's process group starts in the background, so that the pager in
-//! `redis-lock run ... | less` keeps the keyboard. The kernel stops the job when it first reads
-//! from the terminal, and the wrapper then moves it to the foreground.
+//! The job's process group starts in the background, so that the pager in `redis-lock run ... | less` keeps the
+//! keyboard. The kernel stops the job when it first reads from the terminal, and `redis-lock run` then moves the job to
+//! the foreground.
 
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::{Pid, getpgrp, tcgetpgrp, tcsetpgrp};
@@ -47,7 +47,8 @@ impl Loan {
         })
     }
 
-    /// Forwards Ctrl-C to the calling scripts, which miss it while the job has the terminal.
+    /// Sends INT to the process groups from which the job has borrowed the terminal. The scripts that called
+    /// `redis-lock run` would otherwise miss Ctrl-C, which reaches only the foreground group.
     pub(super) fn interrupt_lenders(&self) {
         for group in lenders().split(' ').filter_map(|group| group.parse().ok()) {
             let _ = killpg(Pid::from_raw(group), Signal::SIGINT);

@@ -1,6 +1,6 @@
-//! Detects signals that reach the job directly, so that the wrapper does not deliver them twice.
-//! systemd signals every process of a service, and a terminal that the job has borrowed signals
-//! only the job.
+//! Detects signals that reach the job directly, so that the wrapper (`redis-lock run`) does not forward a duplicate.
+//! For example, systemd signals both the wrapper and the job. Ctrl-C also reaches the job directly while the job is in
+//! the terminal's foreground.
 //!
 //! The witness is an idle `cat` in the job's process group. It blocks all signals, so Linux shows
 //! them as pending. A second `redis-lock` process would not work, because `pkill` and `pidof` would
@@ -19,7 +19,7 @@ pub(super) struct Witness(Child);
 impl Witness {
     pub(super) fn join(group: Pid) -> Option<Self> {
         let mut command = Command::new("cat");
-        // `cat` exits when its input pipe closes, which also happens if the wrapper is killed.
+        // Give `cat` a pipe as its input. If this process is killed, the pipe closes and `cat` exits too.
         command
             .process_group(group.as_raw())
             .stdin(Stdio::piped())

@@ -15,7 +15,7 @@ use std::time::Duration;
 use std::{io, thread};
 use view::View;
 
-/// How many keys of a node the live view looks at in one refresh.
+/// How many keys to scan per node in each refresh, if `--limit` is not given.
 const DEFAULT_LIMIT: u32 = 1_000;
 
 /// How often the screen looks for a new snapshot while no key is pressed.

@@ -1,4 +1,4 @@
-//! Each rejected TLS certificate gets an explanation, and the suggested fix works.
+//! Tests the error messages for common TLS mistakes, and that the advice for a self-signed certificate works.
 
 use crate::support::{Expect, redis_lock_at};
 use std::process::Command;

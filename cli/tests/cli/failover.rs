@@ -1,5 +1,5 @@
-//! Tests `redis-lock failover`, including the cases in which it refuses to act. The tests in `tests/runbooks` run it
-//! under load, in every kind of deployment.
+//! Tests `redis-lock failover`, including the cases in which it refuses to act. The tests in `tests/runbooks` also run
+//! it under load, with Sentinel, and in a cluster.
 
 use crate::support::{Expect, add_documented_user, login, redis_lock, redis_lock_at};
 use std::fs;

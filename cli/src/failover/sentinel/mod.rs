@@ -53,8 +53,8 @@ fn promote_while_paused(shard: &mut Shard, sentinel: &mut Sentinel) -> Result<Ad
     let settings = shard.old.call(("CONFIG", "GET", PING_PERIOD))?;
     let period = text_field(&settings, PING_PERIOD)
         .ok_or_else(|| Failure::failed(format!("the primary does not show {PING_PERIOD}")))?;
-    // Run CLIENT UNPAUSE now to check that we are allowed to. It takes no arguments, so it cannot be probed with
-    // invalid ones. Without that permission, writes would stay paused after the failover.
+    // Check that our user may run CLIENT UNPAUSE, or writes would stay paused after the failover. The check really runs
+    // the command, because it has no argument that could be made invalid for a harmless probe.
     shard.old.call(("CLIENT", "UNPAUSE"))?;
     // Suspend replication pings. They would move the old primary's offset past the new primary's, and
     // `LOCK.QUIET PROOF` could then not show that the new primary has every write.
@@ -113,8 +113,8 @@ fn pause_and_switch(shard: &mut Shard, sentinel: &mut Sentinel) -> Result<Addres
         sentinel.ensure_started(None)?;
         sentinel.successor()
     })?;
-    // Demote the old primary only if Sentinel has not done so yet. After a second REPLICAOF, it could no longer issue a
-    // `LOCK.QUIET PROOF`.
+    // Demote the old primary only if Sentinel has not done so yet. After a second REPLICAOF, the old primary could no
+    // longer issue the `LOCK.QUIET PROOF` that lets the new primary grant locks at once.
     if old.info()?.is_primary() {
         old.call(("REPLICAOF", &new.host, new.port))?;
     }

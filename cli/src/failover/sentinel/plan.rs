@@ -1,5 +1,5 @@
-//! Checks the Sentinels, and chooses a failover method for which both the Sentinels' ACL user and ours have the
-//! permissions.
+//! Checks the Sentinels, and chooses a failover method. The choice depends on Sentinel's version, and on the ACL
+//! permissions of the Sentinels' users and of our own user.
 
 use super::leader::Sentinel;
 use crate::deployment::rights::{
