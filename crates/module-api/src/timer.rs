@@ -1,10 +1,10 @@
 //! The module's single timer. It is stopped soon after no work is scheduled, because the server refuses to unload a
 //! module with a pending timer.
 //!
-//! It combines a server timer with a [`Precise`] one, where the system has that. The precise timer only makes the
-//! server timer fire immediately, since only the server timer's callback gets a context that may write. The server
-//! timer follows the wall clock, and is late if that is set back. The precise timer follows the monotonic clock, and is
-//! late for lease expiries if the wall clock is set forward.
+//! It combines a server timer with a high-resolution [`Precise`] timer, if the system provides one. The precise timer
+//! only makes the server timer fire immediately, since only the server timer's callback gets a context that may write.
+//! The server timer follows the wall clock, and is late if that is set back. The precise timer follows the monotonic
+//! clock, and is late for lease expiries if the wall clock is set forward.
 
 use super::api::api;
 use super::clock::{monotonic_clock, wall_clock};
@@ -80,13 +80,13 @@ impl Armed {
     }
 }
 
-/// How late a timer must be to count as overdue, in microseconds. Such a delay occurs only if the clock was changed or
-/// the server stalled, and rearming the timer is harmless in both cases.
+/// How late a timer must be to count as overdue, in microseconds. Such a delay usually means that the clock was set
+/// back or the server was busy. Rearming the timer is harmless in both cases.
 const OVERDUE_US: u64 = 50_000;
 
 impl<M: Module> Timer<M> {
-    /// Ensures that the timer fires no later than `wakeup`. A timer that is due earlier is left running, since its
-    /// callback schedules the next one.
+    /// Ensures that the timer fires no later than `wakeup`, except that the delay is at least `POLL_US` while writes
+    /// are paused or refused. A timer that is due earlier is left running, since its callback schedules the next one.
     pub(crate) fn set(&mut self, ctx: Context<'_>, wakeup: Wakeup) {
         if wakeup != self.set_for {
             self.arm(ctx, wakeup);

@@ -39,8 +39,9 @@ fn ahead(wall: UnixMicros, now: MonotonicMicros) -> i128 {
 pub struct Clock {
     /// The coordinator's wall time minus its monotonic time, in microseconds.
     own: i128,
-    /// The range in which `own` should lie according to the nodes' clocks. A majority of the nodes contradicts any
-    /// value outside it. `None` until a majority has reported its time.
+    /// The range in which `own` should lie according to the nodes' clocks. Outside this range, the coordinator's clock
+    /// is either ahead of a majority of the nodes or behind a majority. `None` while fewer than a majority have a clock
+    /// reading.
     bounds: Option<(i128, i128)>,
     proposed: u64,
 }
@@ -77,8 +78,9 @@ impl Clock {
         self.bounds.map_or(self.own, within)
     }
 
-    /// Returns the token to propose: the corrected time, raised slightly if needed to exceed the previous proposal.
-    /// Returns `None` if that is above the largest valid token.
+    /// Returns the token to propose: the corrected time, raised slightly if needed to exceed the previous proposal,
+    /// unless that would put it more than `MAX_AHEAD` ahead of the clock. Returns `None` if the result is above the
+    /// largest valid token.
     pub fn propose(&mut self, now: MonotonicMicros) -> Option<Token> {
         let wall = (i128::from(now.0) + self.corrected()).max(1);
         let wall = u64::try_from(wall).ok()?;

@@ -22,9 +22,9 @@ pub enum Status {
 pub enum Contact {
     #[default]
     Replied,
-    /// An error reply or a connection error.
+    /// The node replied with an error, or the message could not be sent.
     Failed,
-    /// A timeout.
+    /// The message timed out, or the connection broke before the reply arrived.
     Late,
 }
 
@@ -122,7 +122,7 @@ impl Health {
         self.known.iter().filter(votes).count()
     }
 
-    /// Whether every node has replied or failed at least once.
+    /// Whether a [`Status`] has been recorded for every node.
     pub fn knows_all(&self) -> bool {
         self.known.iter().all(|known| known.status.is_some())
     }
@@ -162,7 +162,6 @@ impl Health {
         known.is_some_and(|known| known.latency.is_out_of_reach(now))
     }
 
-    /// The latency tracker of a node.
     pub fn latency(&mut self, node: usize) -> Option<&mut Latency> {
         Some(&mut self.known.get_mut(node)?.latency)
     }
@@ -193,7 +192,7 @@ impl Health {
         slow.get(slowest).copied()
     }
 
-    /// Whether the node is slow, and no majority can be formed from fast nodes.
+    /// Whether the node is slow, and a majority is reachable, but only by including slow nodes.
     pub(crate) fn is_in_slow_majority(&self, node: usize, now: MonotonicMicros) -> bool {
         self.slowness(node, now).is_some() && self.slowness_of_majority(now).is_some()
     }

@@ -34,7 +34,7 @@ pub enum State {
     Held(LockInfo),
     /// No owner holds the lock on a majority, whatever the nodes that did not reply may have stored.
     Free,
-    /// The state depends on nodes that did not reply.
+    /// The lock may be held or free, depending on the nodes that failed or did not reply.
     Unknown,
 }
 

@@ -1,9 +1,11 @@
-//! Tracks the latency of one node.
+//! Tracks the latency of one node. A node counts as slow for a while after one of its votes has missed the node
+//! timeout. Here, a vote is any reply that counts towards a majority, including those to renewals and releases.
 
 use lock::time::MonotonicMicros;
 
-/// The longest time that a round waits for late replies, in microseconds. It is just under the two-second timeout of
-/// the client packages, so that they receive `NOQUORUM` with its cause instead of timing out.
+/// How long after its start a round stops waiting for overdue replies, in microseconds. A longer node timeout takes
+/// precedence. The value is just under the two-second timeout of the client packages, so that they receive `NOQUORUM`
+/// with its cause instead of timing out.
 pub const LONGEST_WAIT: u64 = 1_900_000;
 
 /// A slow node stops counting as slow after it has stored this many votes in a row within the node timeout.

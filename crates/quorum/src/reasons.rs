@@ -3,7 +3,7 @@
 use super::round::{Counts, Nodes};
 use std::fmt::Write;
 
-/// The maximum length of one node's reason and of the whole text, in characters.
+/// The number of characters after which one node's reason (`.0`) and the whole text (`.1`) are truncated.
 const LONGEST: (usize, usize) = (120, 1_000);
 
 /// A node that failed, and why.

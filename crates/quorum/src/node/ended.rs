@@ -31,7 +31,7 @@ impl EndedAttempts {
         self.order.push_back(attempt);
     }
 
-    /// Whether it is known that an attempt has ended.
+    /// Whether `attempt` is among the last `CAPACITY` attempts that ended.
     pub(super) fn contains(&self, attempt: Attempt) -> bool {
         self.known.contains(&attempt)
     }

@@ -24,7 +24,7 @@ pub enum Extended {
     NoLock(MonotonicMillis),
 }
 
-/// The result of a release.
+/// The result of releasing a hold on this node (`END`).
 #[derive(Debug, PartialEq, Eq)]
 pub enum PartEnded {
     /// The hold with this token and attempt has ended, including its re-entries.

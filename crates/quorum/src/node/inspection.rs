@@ -30,7 +30,7 @@ impl Node {
         longest.map(|(Reverse(len), key)| (key, *len))
     }
 
-    /// The arrival time of the oldest waiter, ignoring exempt keys.
+    /// The arrival time of the oldest waiter, ignoring the locks whose key matches `is_exempt`.
     pub fn oldest(&self, is_exempt: impl Fn(&[u8]) -> bool) -> Option<Token> {
         let mut oldest = self.contention.oldest.iter();
         oldest.find_map(|(since, key)| (!is_exempt(key)).then_some(*since))

@@ -4,10 +4,11 @@
 //!
 //! - A vote uses the coordinator's token if it exceeds all earlier tokens of the lock on this node. So the nodes
 //!   usually agree on a token in one round trip.
-//! - The hold stores its attempt. A message for another attempt does not affect it, even if the owner is the same.
+//! - The hold stores its attempt, the id of the round that acquired it. A message for another attempt does not affect
+//!   the hold, even if the owner is the same.
 //! - Restarting a lease never shortens it, because the client may rely on the earlier deadline.
-//! - An ended attempt is granted nothing, because its messages may arrive late.
-//! - If a clock change expires a key early, the lock stays reserved for the time that was promised (`promises.rs`).
+//! - An attempt that recently failed or was released is granted nothing, in case its messages arrive late.
+//! - If a clock change expires a key early, the lock stays reserved for the rest of its lease (`promises.rs`).
 //! - Waiters are served in order (`queue.rs`).
 //!
 //! If the owner re-enters the lock, the hold keeps its original attempt. Every message about the hold applies to all
@@ -98,7 +99,7 @@ impl Memory {
         self.promises.until()
     }
 
-    /// When a timer has to call [`freed`](Self::freed).
+    /// When a timer has to call [`freed`](Self::freed), because a waiter times out or the lock expires.
     #[cfg(test)]
     pub(crate) fn due(&self) -> Option<MonotonicMillis> {
         self.queue.due()
@@ -146,7 +147,8 @@ impl Node {
         })
     }
 
-    /// Changes the token of this attempt's hold from `tokens.0` to `tokens.1`, which may be lower.
+    /// Handles `SETTLE`: changes the token of the hold that `ballot` identifies from `tokens.0` to `tokens.1`, which
+    /// may be lower.
     pub fn settle(
         &mut self,
         found: &Found<'_>,
@@ -214,7 +216,7 @@ impl Node {
         self.locks.is_empty()
     }
 
-    /// Whether the node remembers anything about a lock.
+    /// Whether the node has waiters or an in-memory copy of a lease for `lock`.
     pub fn remembers(&self, lock: Lock<'_>) -> bool {
         self.locks.contains_key(lock.key)
     }

@@ -1,7 +1,8 @@
 //! Promises: a node's copy of each lease on the monotonic clock.
 //!
 //! A key expires by the wall clock. If that clock is set forward, the key expires while the client still relies on the
-//! lock. So a node votes for no other attempt until the lease has expired on both clocks.
+//! lock. So a node refuses conflicting requests until the lock is released or deleted, or the lease has expired on both
+//! clocks.
 
 use super::queue::Room;
 use crate::attempt::Attempt;
@@ -17,9 +18,10 @@ pub(super) struct Promises(Promised);
 enum Promised {
     #[default]
     Nothing,
-    /// Promised to one attempt until this time.
+    /// The lock is reserved exclusively for one attempt until this time.
     Exclusive(Attempt, MonotonicMillis),
-    /// Promised to readers: the deadlines by attempt, and the same entries ordered by time.
+    /// The lock is reserved for readers. The map has each reader's deadline, and the set orders the same entries by
+    /// time.
     Shared(
         BTreeMap<Attempt, MonotonicMillis>,
         BTreeSet<(MonotonicMillis, Attempt)>,
@@ -48,7 +50,8 @@ impl Promises {
         }
     }
 
-    /// Promises the lock to an attempt for `ttl` from now. A promise never becomes shorter.
+    /// Reserves the lock for `attempt` for `ttl` from now. If `attempt` already has a later deadline, it keeps that
+    /// one.
     pub(super) fn make(
         &mut self,
         attempt: Attempt,
@@ -80,7 +83,7 @@ impl Promises {
         }
     }
 
-    /// When the promise to an attempt expires.
+    /// Until when the lock is reserved for `attempt`, if at all.
     fn until_of(&self, attempt: Attempt) -> Option<MonotonicMillis> {
         match &self.0 {
             Promised::Exclusive(holder, until) if *holder == attempt => Some(*until),
@@ -89,7 +92,7 @@ impl Promises {
         }
     }
 
-    /// Ends the promise to an attempt that has given up the lock.
+    /// Removes the reservation of `attempt`, after its hold was released or its vote undone.
     pub(super) fn end(&mut self, attempt: Attempt) {
         match &mut self.0 {
             Promised::Exclusive(holder, _) if *holder == attempt => self.0 = Promised::Nothing,
@@ -118,7 +121,7 @@ impl Promises {
         (room, Some(MonotonicMillis(until.0.saturating_add(1))))
     }
 
-    /// When the last promise expires. `None` if there are none.
+    /// The latest deadline among the lock's reservations. `None` if there are none.
     pub(super) fn until(&self) -> Option<MonotonicMillis> {
         match &self.0 {
             Promised::Nothing => None,

@@ -21,7 +21,8 @@ use std::rc::Rc;
 /// A waiter's position in the queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Place {
-    /// The first token that the request proposed, which is its arrival time. Unique within a coordinator.
+    /// The request's arrival time, taken from the first token that it proposed (tokens are timestamps). Unique within a
+    /// coordinator.
     pub since: Token,
     /// Identifies the waiter's coordinator, whose Pub/Sub channel is [`CHANNEL`] followed by these bytes.
     pub channel: Rc<[u8]>,
@@ -230,7 +231,8 @@ impl Queue {
         }
     }
 
-    /// When a timer has to run [`notify`](Self::notify).
+    /// When a timer has to run [`notify`](Self::notify), because a waiter times out or the lock expires. `None` if the
+    /// queue is empty.
     pub(super) fn due(&self) -> Option<MonotonicMillis> {
         let (_, first) = self.places.first_key_value()?;
         let (earliest_end, _) = self.ends.first()?;

@@ -138,7 +138,7 @@ impl Memory {
     /// Decides a vote. A grant gets `token`, raised if necessary above the lock's earlier tokens on this node. A
     /// duplicate vote restarts the lease.
     ///
-    /// A refused `waiter` joins the queue.
+    /// A refused `waiter` joins the queue, unless its attempt has already ended (`has_ended`).
     pub(crate) fn vote(
         &mut self,
         found: &Found<'_>,
@@ -248,8 +248,8 @@ impl Memory {
             .make(ballot.attempt, ballot.is_shared, ballot.ttl, now);
     }
 
-    /// Whether the current holders, promises and single-server waiters allow a grant. Waiters in `self.queue` are not
-    /// considered.
+    /// Whether the current holders, the in-memory copies of leases (`promises`) and the single-server waiters allow a
+    /// grant. Waiters in `self.queue` are not considered.
     fn has_room(&self, found: &Found<'_>, ballot: &Ballot<'_>) -> bool {
         let now = found.now.monotonic.as_millis();
         !found.is_queued

@@ -11,7 +11,7 @@ pub(crate) enum Member {
     Asked,
     /// The node granted a different token than the round chose, and has been sent `SETTLE` to change it.
     Settling,
-    /// The node's latest reply.
+    /// The node's reply to the first message, or to the `SETTLE` that the round waited for.
     Replied(NodeReply),
 }
 
@@ -37,7 +37,7 @@ impl Member {
         }
     }
 
-    /// The attempt whose hold the node released.
+    /// If the node released a hold, returns the id of the round that had acquired it.
     pub(super) fn released(&self) -> Option<Attempt> {
         match self {
             Self::Replied(NodeReply::Released(attempt)) => Some(*attempt),

@@ -97,16 +97,17 @@ pub enum NodeReply {
     Renewed { token: Token, attempt: Attempt },
     /// The hold of this attempt was released.
     Released(Attempt),
-    /// Another owner holds the lock, or this owner's hold has another token.
+    /// Another owner holds the lock, or this owner's hold has another token or was not acquired through a quorum.
     NotYours,
     /// The lock is free on this node. A renewal also gets this reply if only other readers hold it.
     NoLock {
         /// The node's monotonic time. A [`Message::Relock`] sends it back, so that the node can reject a late one.
         at: MonotonicMillis,
     },
-    /// An error. The node has certainly done nothing.
+    /// The message was not sent, or the node returned an error or an unexpected reply.
     Failed,
-    /// A timeout. The node may have executed the message, or may still do so.
+    /// No reply arrived, because of a timeout or a broken connection. The node may have executed the message, or may
+    /// still do so.
     Unknown,
 }
 
@@ -125,7 +126,7 @@ impl NodeReply {
 pub struct Counts {
     /// Nodes that executed the request. For a renewal or release, the largest group that names the same hold.
     pub agreed: usize,
-    /// Nodes that replied but did not agree.
+    /// Nodes that gave a valid reply but are not counted in `agreed`.
     pub refused: usize,
     /// Nodes that gave [`NodeReply::Failed`].
     pub failed: usize,
@@ -142,7 +143,7 @@ impl Counts {
     }
 
     /// The outcome of a renewal or release without a majority, or `None` while outstanding replies can change it.
-    /// `is_others` means that a node reported another holder.
+    /// `is_others` means that a node replied [`NodeReply::NotYours`].
     pub(super) fn without_majority(self, nodes: Nodes, is_others: bool) -> Option<Outcome> {
         let majority = nodes.majority();
         let unclear = self.agreed + self.failed + self.unknown;
@@ -165,14 +166,15 @@ impl Counts {
 pub enum Outcome {
     /// The client holds the lock for `validity` milliseconds from now, at least 1.
     Acquired { token: Token, validity: u64 },
-    /// A majority replied, but too few granted the lock: others hold it or are competing for it. The attempt's votes
+    /// A majority replied, but too few granted the lock: others hold it or are competing for it. A round that was
+    /// [withdrawn](super::Round::withdraw) has this outcome even if a majority granted the lock. The attempt's votes
     /// are undone, and a retry may succeed.
     NotAcquired,
     /// The client keeps the lock for `validity` milliseconds from now, at least 1.
     Renewed { token: Token, validity: u64 },
     /// A majority ended the hold.
     Released,
-    /// The client does not hold the lock on a majority, and at least one node reported a different hold.
+    /// The client does not hold the lock on a majority, and at least one node replied [`NodeReply::NotYours`].
     NotYours,
     /// The client does not hold the lock on a majority, and no node replied [`NodeReply::NotYours`].
     NoLock,

@@ -11,14 +11,21 @@
 //! A node stores the owner, token, attempt and lease of each hold. The attempt is the id of the round that acquired it.
 //! The node also tracks the highest token that it has ever stored for each lock.
 //!
-//! | message | reply |
-//! |---|---|
-//! | [`Vote`](Message::Vote) | `Granted` with `max(token, highest + 1)` if the lock is free. If this attempt already holds it, `Granted` with the stored token, and the lease restarts. Otherwise `Refused` |
-//! | [`Settle`](Message::Settle) | `Granted(to)` if this attempt holds the lock with `from` or `to`. The token becomes `to`, even if that is lower, and the lease restarts. Otherwise `Refused`, *even if the lock is free* |
-//! | [`Unvote`](Message::Unvote) | ends the attempt and releases its hold, including re-entries |
-//! | [`Renew`](Message::Renew) | `Renewed`, which restarts the lease, `NotYours` or `NoLock`. A single-server hold gives `NotYours`, and other readers' shares give `NoLock` |
-//! | [`Relock`](Message::Relock) | grants a free lock, or a share beside other readers, with exactly this token and attempt, if less than `within` has passed on the node's clock since its `NoLock` |
-//! | [`Release`](Message::Release) | `Released`, which ends the hold's attempt, `NotYours` or `NoLock`. A single-server hold gives `NotYours` |
+//! The node handles each message as follows:
+//!
+//! - [`Vote`](Message::Vote): returns `Granted` with `max(token, highest + 1)` if the lock is available in the
+//!   requested mode and no conflicting waiter is ahead. If this attempt already holds it, returns `Granted` with the
+//!   stored token, and the lease restarts. Otherwise returns `Refused`.
+//! - [`Settle`](Message::Settle): returns `Granted(to)` if this attempt holds the lock with `from` or `to`. The token
+//!   becomes `to`, even if that is lower, and the lease restarts. Otherwise returns `Refused`, *even if the lock is
+//!   free*.
+//! - [`Unvote`](Message::Unvote): ends the attempt and releases its hold, including re-entries.
+//! - [`Renew`](Message::Renew): returns `Renewed`, which restarts the lease, `NotYours` or `NoLock`. A single-server
+//!   hold gives `NotYours`, and other readers' shares give `NoLock`.
+//! - [`Relock`](Message::Relock): grants a free lock, or a share beside other readers, with exactly this token and
+//!   attempt, if less than `within` has passed on the node's clock since its `NoLock`.
+//! - [`Release`](Message::Release): returns `Released`, which ends the hold's attempt, `NotYours` or `NoLock`. A
+//!   single-server hold gives `NotYours`.
 //!
 //! `Vote` and `Relock` for an ended attempt are `Refused`.
 //!
@@ -37,12 +44,13 @@
 //! # Why tokens rise
 //!
 //! The coordinator picks the highest token among the first majority of grants, and replies to the client only once a
-//! majority stores that token. The next majority shares a node with this one, and that node grants a higher token.
+//! majority stores that token. Any two majorities overlap, so the next acquire includes a node that knows the token and
+//! grants a higher one.
 //!
 //! A late message must not restore a token after another owner has had the lock, or a renewal could find a majority for
 //! it. A late `Vote` can get the old token only on nodes outside the later owner's majority, which are too few. A late
-//! `Settle` names the token that it replaces, which a node grants only once. A late `Relock` is refused by the node's
-//! own clock.
+//! `Settle` names the token that it replaces, which a node grants only once. A late `Relock` is refused because its
+//! time limit has passed on the node's own clock.
 //!
 //! A node that lost its data has forgotten its tokens. Tokens still rise, provided that no forgotten token was ahead of
 //! the clocks by more than the time for which the node refused to vote.
@@ -80,7 +88,8 @@ pub(crate) enum Stage {
 /// What depends on the outstanding replies of a round. It determines how long the round waits for slow nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stake {
-    /// No granted lock depends on the outstanding replies.
+    /// No granted lock depends on the outstanding replies. For example, the round is already decided, or is an acquire
+    /// that has no majority yet.
     Nothing,
     /// The outstanding replies decide what the client is told, but a holder cannot lose its lock for lack of them.
     Reply,
@@ -183,7 +192,7 @@ impl Round {
             .collect()
     }
 
-    /// Whether [`Round::withdraw`] was called.
+    /// Whether [`Round::withdraw`] has taken effect, so that this round cannot grant the lock.
     pub fn is_withdrawn(&self) -> bool {
         self.is_withdrawn
     }
@@ -193,7 +202,7 @@ impl Round {
         self.start
     }
 
-    /// Whether a node has said that it granted the lock.
+    /// Whether a node has granted the lock. Returns false while the round waits for that node's reply to a `SETTLE`.
     pub fn has_granted(&self, node: usize) -> bool {
         let member = self.members.get(node);
         member.is_some_and(|member| member.granted().is_some())
@@ -414,7 +423,6 @@ impl Round {
         }
     }
 
-    /// Counts the nodes that match a predicate.
     fn count(&self, is: impl Fn(&Member) -> bool) -> usize {
         self.members.iter().filter(|member| is(member)).count()
     }

@@ -17,7 +17,7 @@ use proptest::prelude::RngExt;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 use std::collections::VecDeque;
 
-/// The step by which simulated time advances. All these times are in milliseconds.
+/// The step by which simulated time advances. It is in milliseconds, as are `TIMEOUT`, `TTL` and `DELAYS`.
 const TICK: u32 = 10;
 const TIMEOUT: u32 = 100;
 const TTL: u32 = 3_000;

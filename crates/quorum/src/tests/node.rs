@@ -19,7 +19,7 @@ pub(super) enum Fault {
     IgnoresValidity,
     /// Coordinators skip `SETTLE`, so the client may get a token that only a minority has stored.
     SettlesNothing,
-    /// `Settle` grants a free lock, and replaces any token.
+    /// `Settle` grants a free lock, and replaces the token of its attempt's hold even if that token is not `from`.
     SettlesAnything,
     /// A node accepts a `Relock`, which restores a missing hold, however late it arrives.
     RelocksAtAnyTime,
@@ -60,7 +60,7 @@ pub(super) struct Node {
     pub(super) highest: u64,
     /// After losing its data, the node does not vote until this time.
     pub(super) restarting_until: Option<u32>,
-    /// The attempts that have ended, a bit for each.
+    /// A bit set of the attempts that were undone or released, indexed by the attempt modulo 64.
     pub(super) ended: u64,
 }
 
@@ -238,7 +238,7 @@ impl Node {
         NodeReply::Granted(token)
     }
 
-    /// Carries out a decision on the key. Returns the token of the owner's hold.
+    /// Applies `voted` to the key. Returns the token of the owner's hold, or `None` if the node refused.
     fn write(&mut self, owner: u8, ballot: &Ballot<'_>, voted: Voted) -> Option<Token> {
         match voted {
             Voted::Granted(token, write) | Voted::Settled(token, write) => {

@@ -301,8 +301,8 @@ fn a_write_back_that_takes_too_long_is_a_failure() {
 fn a_round_fails_as_soon_as_it_is_clear_why() {
     let (no, bad, lost) = (NodeReply::Refused, NodeReply::Failed, NodeReply::Unknown);
     for (replies, outcome) in [
-        // The round must end as soon as three of the five nodes have refused (`NotAcquired`), or three have failed or
-        // timed out (`NoQuorum`, written as `None` here).
+        // In these cases the round must end as soon as three of the five nodes have refused (`NotAcquired`), or three
+        // have failed or timed out (`NoQuorum`, written as `None` here).
         (&[no, no, no][..], Some(Outcome::NotAcquired)),
         (&[no, no, granted(5), no], Some(Outcome::NotAcquired)),
         (&[bad, lost, no, bad], None),
@@ -570,8 +570,8 @@ fn a_release_is_carried_to_nodes_that_did_not_end_the_hold() {
     assert!(round.is_done());
 }
 
-/// Tries every combination of replies from three and four nodes, in every order. The order may change how early the
-/// round is decided, but not the decision.
+/// Runs an acquire with every combination of grant, refusal, error and timeout from three and four nodes, in every
+/// order. The order may change how early the round is decided, but not the decision.
 #[test]
 fn every_order_of_all_answers() {
     let replies = [
@@ -779,8 +779,8 @@ impl Network {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(1_000))]
 
-    /// For any behaviour of the nodes and any order of replies, the client gets exactly one outcome. It gets the lock
-    /// only if a majority stores its token, and a failed attempt leaves no hold on any node.
+    /// With random node faults (`Fate`) and a random order of replies, the client gets exactly one outcome. It gets the
+    /// lock only if a majority stores its token, and a failed attempt leaves no hold on any node.
     #[test]
     fn an_acquire_is_all_or_nothing(
         plans in prop::collection::vec(plan(), 1..=MAX_NODES),
@@ -847,7 +847,7 @@ proptest! {
     }
 
     /// redsync#151: a renewal releases nothing. If it fails, it sends nothing more. If it succeeds, it only sends
-    /// messages to nodes that do not agree.
+    /// `RELOCK` to nodes that lack the lock, and `SETTLE` to nodes that have another token.
     #[test]
     fn a_renewal_releases_nothing(
         replies in prop::collection::vec(
