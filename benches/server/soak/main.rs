@@ -1,6 +1,7 @@
-//! Ten million lock operations with waiters, watches, timeouts and kills. Memory must be flat.
+//! A soak test: ten million lock operations, with waiters, `WATCHDOG` locks, timeouts and killed clients. The server's
+//! memory must not grow.
 //!
-//! `make soak` runs it. An argument is the number of operations.
+//! Run it with `make soak`. An optional argument to the program sets the number of operations.
 
 #![allow(
     missing_docs,
@@ -62,7 +63,7 @@ struct Memory {
     resident: u64,
 }
 
-/// Measures memory once no clients, keys, waiters or watches remain.
+/// Waits until no other clients, keys, waiters or watchdogs remain, and then measures the server's memory.
 fn at_rest(server: &Server) -> Memory {
     wait_until("nothing to be left", || {
         let clients = server.info_number("clients", "connected_clients");

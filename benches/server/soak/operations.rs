@@ -15,7 +15,7 @@ use testkit::{Flavour, Raw, Server, wait_until};
 pub(crate) const OPERATIONS: usize = sized(10_000_000, 1);
 /// Uncontended locks per round.
 const LOCKS: usize = 500;
-/// Contended locks per round, for each way in which a wait ends.
+/// The number of contended locks per round for each outcome of a wait: hand-over, expiry, timeout and disconnect.
 const WAITED_FOR: usize = 25;
 /// `WATCHDOG` locks per round.
 const WATCHED: usize = 25;
@@ -136,7 +136,8 @@ fn uncontended(server: &Server, round: usize) -> usize {
     commands.len()
 }
 
-/// Locks with a `WATCHDOG` whose connections end while they are held.
+/// Acquires locks with `WATCHDOG`, closes the holders' connections, and then releases the locks from another
+/// connection. Returns the number of operations.
 fn watched(server: &Server, round: usize) -> usize {
     let keys = || (0..WATCHED).map(|number| format!("watched:{round}:{number}"));
     let (ids, holders): (Vec<i64>, Vec<Raw>) = keys()
@@ -223,6 +224,7 @@ fn contended(server: &Server, round: usize, waits: &mut Waits) -> usize {
     waits.expired += WAITED_FOR;
     waits.timed_out += WAITED_FOR;
     waits.killed += WAITED_FOR;
-    // An acquire, a wait and a release for each of the four kinds, plus the release that hands over.
+    // Each of the four kinds of key takes an acquire, a wait and a release. A `passed` key takes one more release,
+    // which hands the lock to its waiter.
     13 * WAITED_FOR
 }

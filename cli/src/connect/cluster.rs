@@ -24,8 +24,9 @@ pub(crate) struct Member {
     pub(crate) shard: usize,
 }
 
-/// Which command to read the slot map with. The ACL rules in the manual allow `CLUSTER SLOTS` for the user that runs
-/// jobs, and `CLUSTER SHARDS` for the other users.
+/// Selects the command that reads the slot map. The choice follows from the ACL roles in docs/operations.md: the
+/// role for `redis-lock run` may send `CLUSTER SLOTS`, while the roles for the other subcommands may send
+/// `CLUSTER SHARDS`.
 #[derive(Clone, Copy)]
 pub(super) enum SlotQuery {
     Slots,

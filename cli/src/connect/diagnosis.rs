@@ -46,8 +46,8 @@ pub(super) fn explain(server: &ConnectionInfo, error: RedisError) -> Failure {
 
 /// Whether the port replies to a plain-text `PING`. Sends no credentials.
 ///
-/// The TLS error does not show this: a plain-text port reads the handshake as an unfinished inline
-/// command, and waits for the rest.
+/// This probe is needed because the TLS error does not reveal a plain-text port. Such a port reads the handshake as an
+/// unfinished inline command, and waits for the rest.
 fn is_plaintext_port(host: &str, port: u16) -> bool {
     let ask = |address| -> io::Result<bool> {
         let mut stream = TcpStream::connect_timeout(&address, PROBE_TIMEOUT)?;

@@ -20,8 +20,8 @@ pub(super) fn urls() -> Result<(&'static str, Option<String>)> {
     Ok((SHARED_URL, None))
 }
 
-/// Returns the lock server's password. If `REDIS_LOCK_URL` is set, `REDISCLI_AUTH` and
-/// `VALKEYCLI_AUTH` are ignored, because they belong to the server that the job itself uses.
+/// Returns the lock server's password, preferring `REDIS_LOCK_AUTH`. If `REDIS_LOCK_URL` is set, `REDISCLI_AUTH` and
+/// `VALKEYCLI_AUTH` are ignored, because they may be meant for another server, such as the application's database.
 pub(super) fn password() -> Result<Option<String>> {
     let own = trimmed(variable("REDIS_LOCK_AUTH")?.as_deref());
     if own.is_some() || env::var_os(OWN_URL).is_some() {

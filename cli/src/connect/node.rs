@@ -139,7 +139,8 @@ impl Node {
         let mut stream = self.client()?.get_connection_with_timeout(TIMEOUT)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
         stream.set_write_timeout(Some(TIMEOUT))?;
-        // Unlike INFO and ROLE, HELLO needs no ACL permission. A proxy may not support it.
+        // Read the server's mode, role and modules with HELLO, which needs no ACL permission, unlike INFO and ROLE.
+        // Tolerate an ERR reply, since a proxy may not support HELLO.
         let hello = match cmd("HELLO").query(&mut stream) {
             Err(error) if error.code() == Some("ERR") && !is_full(&error) => Value::Nil,
             reply => reply?,

@@ -279,7 +279,7 @@ fn log_in(
     user: Option<String>,
     password: Option<String>,
 ) -> RedisConnectionInfo {
-    // Without any password, redis-rs would skip AUTH and act as the default user.
+    // If only a user is given, set an empty password. Otherwise redis-rs would skip AUTH and act as the default user.
     if user.is_some() || password.is_some() {
         login = login.set_password(password.unwrap_or_default());
     }

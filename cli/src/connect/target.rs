@@ -51,8 +51,8 @@ impl Target {
         self.first_to_succeed(|_, seed| seed.open())
     }
 
-    /// Connects to a coordinator that can serve `key`. Probes with `LOCK.QINFO`, because a loading
-    /// or busy server also accepts connections.
+    /// Connects to a coordinator that is ready for commands. Probes with `LOCK.QINFO key`, because a loading or busy
+    /// server also accepts connections.
     pub(crate) fn connect_to_coordinator_of(&self, key: &[u8]) -> Result<Connection> {
         self.ensure_no_sentinel()?;
         let key = key.to_vec();
@@ -60,7 +60,8 @@ impl Target {
             let mut coordinator = seed.open()?;
             match coordinator.call(cmd("LOCK.QINFO").arg(&key)) {
                 Err(failure) if failure.status == status::UNREACHABLE => Err(failure),
-                // The caller's own request will report other errors, such as NOPERM.
+                // Ignore other errors of the probe, such as NOPERM. If they also affect the caller's own request, that
+                // request will report them.
                 _ => Ok(coordinator),
             }
         })

@@ -5,8 +5,9 @@ use crate::reply::info_field;
 use std::sync::LazyLock;
 use std::time::Instant;
 
-/// The largest acceptable difference between two servers' clocks. Beyond it, a new primary ends inherited leases
-/// noticeably early. It also rejects the old primary's timestamped proof that no lock is missing (`LOCK.QUIET PROOF`).
+/// The largest acceptable difference between two servers' clocks. With a larger one, a new primary may end inherited
+/// leases noticeably early, and reject the old primary's timestamped proof that no lock is missing
+/// (`LOCK.QUIET PROOF`).
 const MAX_SKEW_MS: i64 = 500;
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);

@@ -19,7 +19,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 pub(crate) const NOTE: &str = "Note: ";
 
 /// The prefix of the `LOCK.DOCTOR` note that says that the server would fail to start after `CONFIG REWRITE`. This
-/// matters because a failover runs `CONFIG REWRITE`.
+/// matters because a failover outside a cluster normally runs `CONFIG REWRITE`.
 pub(crate) const REWRITE_BREAKS_START: &str = "CONFIG REWRITE would keep this server from starting";
 
 /// Whether two addresses are equal, or resolve to a common IP address and port.

@@ -18,8 +18,8 @@ impl Probe {
     }
 }
 
-// These probes have invalid arguments on purpose. The server checks permissions first, so each gets
-// either NOPERM or an argument error. Unlike ACL DRYRUN, this needs no extra permission.
+// These probes have meaningless arguments on purpose, so that they change nothing. The server checks permissions first,
+// so it still replies NOPERM if the command is denied. Unlike ACL DRYRUN, this needs no extra permission.
 pub(crate) const FAILOVER: Probe = Probe::new("failover", &["FAILOVER", "-"]);
 pub(crate) const REPLICAOF: Probe = Probe::new("replicaof", &["REPLICAOF", "-", "-"]);
 pub(crate) const CLUSTER_FAILOVER: Probe =

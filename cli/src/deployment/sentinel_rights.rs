@@ -25,7 +25,7 @@ pub(crate) const SUPERVISION: [Probe; 4] = [
     Probe::new("subscribe &__sentinel__:hello", &["SUBSCRIBE", CHANNEL]),
 ];
 
-/// Returns the first command needed for a promotion that is disabled or renamed on this server.
+/// Returns one of the [`PROMOTION`] commands that is disabled or renamed on this server, if there is any.
 pub(crate) fn hidden_command(server: &mut Server) -> Result<Option<&'static str>> {
     // These probes have the wrong number of arguments. The server checks that before the ACL, so
     // they need no permission and have no effect.

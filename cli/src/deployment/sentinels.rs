@@ -14,8 +14,8 @@ pub(crate) const CHANNEL: &str = "__sentinel__:hello";
 /// values this close refer to the same `PING`, which means that the latest reply was valid.
 const SAME_PING_MS: u64 = 300;
 
-/// A link counts as live if its last valid `PING` reply is newer than this. Sentinel pings every
-/// second, and its link to a replaced host can be dead long before a flag shows that.
+/// A Sentinel's link to a server counts as live only if the last valid `PING` reply is newer than this. Sentinel pings
+/// every second. Its flags are not enough, since a link to a replaced host can be dead long before they change.
 const LIVE_LINK_MS: u64 = 2_000;
 
 pub(crate) fn are_watching(server: &mut Server) -> Result<bool> {
@@ -113,8 +113,8 @@ impl View {
         self.replicas.iter().any(is_fit)
     }
 
-    /// Whether this Sentinel could promote a replica right now. It needs a moment to reconnect to a
-    /// restarted replica.
+    /// Whether this Sentinel knows a replica that it could promote, and is connected to every replica that is not down.
+    /// Sentinel needs a moment to reconnect to a restarted replica.
     pub(crate) fn is_ready(&self) -> bool {
         self.knows_replica()
             && self
@@ -123,7 +123,8 @@ impl View {
                 .all(|replica| replica.is_down() || !replica.has_flag("disconnected"))
     }
 
-    /// Lists the problems that keep this Sentinel from replacing the primary, each with its fix.
+    /// Lists this Sentinel's problems with rejected logins and with too few peers, each with its fix. Whether it has a
+    /// replica to promote is checked separately, by [`Self::knows_replica`].
     pub(crate) fn faults(&self) -> Vec<String> {
         let service = &self.service;
         let mut faults = Vec::new();

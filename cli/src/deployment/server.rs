@@ -1,4 +1,5 @@
-//! Talks to a server whose role may be changing.
+//! A connection that reopens itself, accessors for `INFO` fields, and a helper to poll a server until its state
+//! changes.
 
 use crate::connect::{Address, Connection, Node};
 use crate::failure::{Failure, Result, status};

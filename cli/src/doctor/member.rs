@@ -9,8 +9,8 @@ use crate::failure::{Result, status};
 use crate::reply::{items, text, text_field};
 use redis::Value;
 
-/// The prefix of the `LOCK.DOCTOR` line that every replica reports. The line is ignored, since the doctor also examines
-/// the replica's primary.
+/// The prefix of the `LOCK.DOCTOR` line with which a replica says that it grants no locks. The line is ignored, since
+/// this is normal for a replica.
 const IS_REPLICA: &str = "This server grants no locks now: it is a replica";
 
 /// The prefix of a `LOCK.DOCTOR` line that is only a note, although older modules do not mark it with `Note:`.
@@ -34,9 +34,10 @@ const SETTINGS: [&str; 6] = [
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Found {
-    /// The user named this server, or another node of its cluster.
+    /// The user's credentials must work on this server, so a rejection is an error. This applies, for example, to the
+    /// nodes of a cluster.
     Named,
-    /// Found through another server, so the user's credentials may not work on it.
+    /// The server was discovered and may have other credentials, so a rejection is normally only a warning.
     Discovered,
 }
 

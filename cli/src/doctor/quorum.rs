@@ -119,9 +119,9 @@ fn check_speed(coordinator: &mut Member, listed: &[Listed]) {
 
 /// Warns if this node started recently, and returns the milliseconds until another node may be stopped.
 ///
-/// The wait is twice the maximum lease, plus the same safety margin as in the runbook. During the first maximum lease,
-/// all leases from before the restart expire, whether the node reloaded or forgot them. During the second, every holder
-/// renews its lock, which restores the lock on this node.
+/// The wait is twice `lock.quorum-max-ttl`, plus the same safety margin as in docs/quorum-operations.md. During the
+/// first half, the leases from before the restart expire, whether the node reloaded or forgot them. By the end of the
+/// second half, every remaining holder has renewed its lock, which restores the lock on this node.
 fn note_recent_start(node: &mut Member) -> Option<u64> {
     let wait_s = node.number(MAX_TTL)?.saturating_mul(2) / 990 + 2;
     let uptime_s: u64 = node.field("uptime_in_seconds").parse().ok()?;

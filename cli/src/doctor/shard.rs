@@ -15,8 +15,8 @@ pub(super) const MAX_LAG: &str = "min-replicas-max-lag";
 const USUAL_MAX_TTL_MS: u64 = 60_000;
 pub(super) const USUAL_LAG_S: u64 = 2;
 
-/// The lowest safe `down-after-milliseconds`. An isolated primary must have begun to refuse writes
-/// before Sentinel replaces it.
+/// The lowest safe `down-after-milliseconds` for a `min-replicas-max-lag` of `lag_s` seconds. An isolated primary must
+/// have begun to refuse writes before Sentinel replaces it.
 pub(super) fn needed_down_after_ms(lag_s: u64) -> u64 {
     lag_s.saturating_add(3).saturating_mul(1_000)
 }
@@ -130,8 +130,9 @@ fn check_max_ttl(members: &mut [Member]) -> bool {
     compare::raise(members, MAX_TTL, USUAL_MAX_TTL_MS, why)
 }
 
-/// Checks that each server's `min-replicas-to-write` is at least half of the replicas, and that all
-/// have the same `min-replicas-max-lag`.
+/// Checks that each server's `min-replicas-to-write` is at least half of the replicas, and that all have the same
+/// non-zero `min-replicas-max-lag`. If Sentinel would fail over too early for that lag, a lag above [`USUAL_LAG_S`] is
+/// reported too. Returns `true` if no server needs a change.
 fn check_min_replicas(members: &mut [Member], replacement: Replacement) -> bool {
     let replicas = members.len().saturating_sub(1) as u64;
     let half = replicas.div_ceil(2);

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// How long to watch a migrating slot before reporting it as stuck. Within this time, a running reshard either finishes
-/// the slot or moves more of its keys.
+/// How long to watch a migrating slot before reporting it as stuck. A running reshard is expected to finish the slot,
+/// or to move more of its keys, within this time.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 

@@ -120,7 +120,8 @@ fn check_roles(members: &mut [Member]) {
     }
 }
 
-/// Whether a replica would let Sentinel promote it. `None` if that depends on the Sentinels' configuration.
+/// Whether a replica would let Sentinel promote it. Returns `None` if a command is disabled or renamed, since the
+/// Sentinels may know its new name. If the check cannot run, adds a warning and returns `Some(true)`.
 fn accepts_promotion(replica: &mut Member, service: &str) -> Option<bool> {
     let Member { server, report, .. } = replica;
     let lacks = match sentinel_rights::hidden_command(server) {

@@ -31,9 +31,9 @@ pub(super) fn check(shard: &mut Shard, candidates: &[Address], checks: &mut Chec
     for new in candidates.iter().map(|address| old.at(address)) {
         let successor = logins.iter().find(|login| is_at(login, &new));
         for login in &logins {
-            // Test each server's replication credentials against the future primary, `new`. Test those of `new` itself
-            // against `old`, since a later failover back will need them. That `new` is replicating now proves nothing,
-            // because it may have connected before a password change.
+            // Test each server's replication credentials against the future primary, `new`. Test the credentials of
+            // `new` against `old`, since a later failover back will need them. They may be wrong even though `new` is
+            // replicating now, because it may have connected before a password change.
             let primary = if is_at(login, &new) { old } else { &new };
             login.try_at(primary, checks)?;
             if !login.uses_tls && successor.is_some_and(|successor| successor.uses_tls) {

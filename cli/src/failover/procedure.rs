@@ -92,8 +92,8 @@ pub(super) fn carry_out(checked: Checked) -> Result<()> {
         saves_roles,
         ..
     } = checked;
-    // Block signals, since stopping halfway would leave writes paused or roles unsaved. Every step
-    // has a timeout, so this cannot hang.
+    // Block signals, since stopping halfway could leave writes paused or roles unsaved. Every step has a timeout, so
+    // the program still ends by itself.
     interruptions().thread_block()?;
     if saves_roles {
         saving::rehearse(&mut shard)?;
@@ -142,8 +142,8 @@ fn find(target: &Target, options: &Options, checks: &mut Checks) -> Result<Group
     };
     let named = entry.node.clone();
     let group = entry.group();
-    // Without `--to`, refuse a replica's address. After a failover, the old primary's address is a replica's, so this
-    // keeps an accidentally repeated command from moving the primary again.
+    // Unless this is a dry run or `--to` is given, refuse a replica's address. A failover turns the old primary into a
+    // replica, so this keeps an accidentally repeated command from moving the primary again.
     if let Some(primary) = group.servers.first().filter(|primary| !primary.is_entry) {
         let fact = format!("{named} is a replica: its primary is {}", primary.node);
         match options.to {

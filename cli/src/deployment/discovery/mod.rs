@@ -22,7 +22,7 @@ pub(crate) struct Entry {
     connection: Option<Connection>,
 }
 
-/// A primary and all its replicas, including disconnected ones.
+/// A primary and its replicas. Includes the disconnected replicas that Sentinel or the cluster still lists.
 #[derive(Default)]
 pub(crate) struct Group {
     /// All servers of the group, with the primary first.
@@ -74,7 +74,7 @@ pub(crate) struct Electorate {
 
 impl Electorate {
     /// Whether enough other primaries are online to elect a replica if this shard's primary crashes. That takes a
-    /// majority of all primaries, counting the crashed one in the total.
+    /// majority of the primaries that own slots, counting the crashed one in the total.
     pub(crate) fn can_elect(&self) -> bool {
         self.online * 2 > self.voters + 1
     }
@@ -157,8 +157,8 @@ impl Entry {
         };
         match members.and_then(|members| shard::around_entry(&self.node, &members)) {
             Err(failure) => by_replication(failure),
-            // The addresses that the cluster announces may be reachable only from outside this network. If a server
-            // cannot be queried there, try the addresses in `INFO replication` instead.
+            // The addresses that the cluster announces to clients may be unreachable from this host. If the primary or
+            // a direct replica cannot be queried, try the addresses in `INFO replication`.
             Ok(group) => {
                 let inside = group.first_failure().map(by_replication);
                 let inside = inside.filter(|inside| inside.first_failure().is_none());
@@ -177,7 +177,7 @@ impl Entry {
         starts.sort_by_key(|member| (member.shard, !member.has_locks));
         starts.dedup_by_key(|member| member.shard);
         let mut groups = in_parallel(starts, |start| shard::around(start, &nodes));
-        // Remove groups that have the same primary. A node that has missed a failover may list one shard as two.
+        // Keep only one group per primary. A node that has missed a failover may list one shard as two.
         let name = |group: &Group| group.servers.first().map(|first| first.node.to_string());
         groups.sort_by_key(name);
         groups.dedup_by(|one, other| {
@@ -217,7 +217,7 @@ impl Known {
                 .is_some_and(|(own, other)| is_same(&own, &other))
     }
 
-    /// Whether both are the same server. Prefers `run_id`, since a server can have several
+    /// Whether `self` and `other` are the same server. Compares `run_id` if possible, since a server can have several
     /// addresses.
     fn is(&self, other: &Self) -> bool {
         match (&self.info, &other.info) {
@@ -377,8 +377,8 @@ impl Group {
 }
 
 impl Watch {
-    /// Queries `first` and all its peers. One peer list is enough, since all Sentinels announce
-    /// themselves on the primary.
+    /// Queries the Sentinel `first`, and the other Sentinels that it lists. Its list is enough, since Sentinels learn
+    /// of each other from their hello messages on the primary.
     fn read(first: Node, service: String) -> Self {
         let ask = |node: Node| {
             let view = View::read(&mut Server::new(node.clone()), &service);

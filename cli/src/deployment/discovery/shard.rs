@@ -1,8 +1,8 @@
 //! Finds the servers of a cluster shard, at the addresses that the cluster announces to clients.
 //!
-//! The addresses in `INFO replication` may be unusable: a certificate may not cover the IP address,
-//! or the port may be mapped. So they only establish the replication topology, and we connect to
-//! one only if the cluster does not list that server.
+//! The addresses in `INFO replication` may be unusable: a certificate may not cover the IP address, or the port may be
+//! mapped. So they are used to learn which server follows which. We connect to such an address only if it cannot be
+//! matched to a server that the cluster lists.
 
 use super::{Electorate, Group, Known, Link, Supervisor};
 use crate::connect::cluster::Member;
@@ -127,8 +127,8 @@ fn connected_to(position: usize, group: &mut Group, members: &[Member]) -> Vec<u
             && known.link == Link::None
             && (is_silent || may_follow(known, &node, members))
     });
-    // Behind a port mapping, the addresses in `listed` match no known server, and only their number is reliable. So
-    // sort the likeliest replicas first, and keep `listed.len()` of them.
+    // Behind a port mapping, the addresses in `listed` match no known server, but `listed.len()` still gives the number
+    // of connected replicas. So sort the likeliest replicas first, and keep that many.
     found.sort_by_key(|(_, known)| {
         let info = known.info.as_ref().ok();
         let is_linked = info.is_some_and(Info::is_linked);

@@ -12,7 +12,7 @@ use crate::reply::{error, info_lines, items, list_field, text};
 use redis::Value;
 
 // The following lists hold sample commands for ACL DRYRUN, which needs valid arguments. They are hard-coded because the
-// ACL users in the manual may send neither COMMAND nor ACL CAT. The key `_` stands for any key.
+// documented ACL roles for the doctor may send neither COMMAND nor ACL CAT. The key `_` stands for any key.
 
 /// Commands that the server adds to the append-only file around the actual writes. Of these, only `SELECT` can appear
 /// inside a transaction.
@@ -35,7 +35,8 @@ const ORDINARY: &str = "APPEND _ v, INCR _, INCRBY _ 1, DECR _, DECRBY _ 1, MSET
 const RARE: &str = "FLUSHALL, FLUSHDB, SWAPDB 0 0, RESTORE _ 0 v, SORT _ STORE _, MOVE _ 0, COPY _ _, RENAME _ _, \
     RENAMENX _ _, FUNCTION LOAD code";
 
-/// Commands whose writes the server wraps in `MULTI` and `EXEC` in the append-only file.
+/// Commands that can make several writes at once. The server then wraps those writes in `MULTI` and `EXEC` in the
+/// append-only file.
 const TRANSACTIONS: [&str; 4] = ["EXEC", "EVAL", "EVALSHA", "FCALL"];
 
 const EFFECT: &str = "When it loads its append-only file, the server skips what that user may not run, and so \
@@ -106,8 +107,8 @@ fn check_rights(server: &mut Server, info: &Info, occasion: Occasion) -> Result<
             "This server's ACL restricts {command} for the default user. {EFFECT} {}",
             remedy(server)
         );
-        // A restriction on keys alone is harmless if `default` is the only user, because then no client can have
-        // written a key that the replay would skip.
+        // In a routine check, only warn if just keys are restricted and `default` is the only user. Clients then have
+        // the same restriction as the replay, so they cannot write a key that it would skip.
         let is_harmless =
             occasion == Occasion::Routine && !common.lacks_command && has_one_user(server);
         return Ok(Some(if is_harmless {

@@ -1,5 +1,5 @@
-//! Detects that the default user has fewer ACL rights in the configuration or ACL file than on the running server.
-//! After a restart, the append-only file is replayed with only the rights from those files.
+//! Detects that the configuration or ACL file keeps the default user from writing. At a restart, the rights in those
+//! files apply, even if the user has more rights on the running server.
 
 use super::host::Process;
 
