@@ -36,8 +36,8 @@ impl Token {
         self.0
     }
 
-    /// Milliseconds from the grant to `now`. A token is its grant's timestamp, unless the clock was set back or several
-    /// grants fell in one microsecond.
+    /// Milliseconds from the grant to `now`. This treats the token as the grant's timestamp. The result is too low if
+    /// tokens were ahead of the clock, for example because the clock was set back.
     pub fn age(self, now: UnixMillis) -> i64 {
         now.0
             .saturating_sub(UnixMicros(self.0).as_millis().0)
@@ -45,8 +45,8 @@ impl Token {
     }
 }
 
-/// How far ahead of the clock a stored token may be and still raise later tokens: ten seconds, in microseconds. Tokens
-/// keep rising if the clock is set back by no more than this.
+/// How far ahead of the clock a stored token may be and still raise later tokens: ten seconds, in microseconds. So a
+/// lock that survives a restart still raises later tokens if the clock was set back by up to this much.
 ///
 /// Without a limit, anyone with write access to one key could forge a record and push all tokens far ahead. After a
 /// restart tokens would fall back to the clock, and systems that check them would reject valid writes.
@@ -66,8 +66,8 @@ pub struct Fence {
 }
 
 /// The highest token per lock, on a quorum node. Locks are grouped into buckets by key hash, and each bucket stores one
-/// token. All nodes use the same hash, so a collision raises a lock's token on all of them alike, and they still agree
-/// on it.
+/// token. Locks in the same bucket raise each other's tokens. All nodes use the same hash function, so the same locks
+/// collide on every node, and the nodes can still agree on a token.
 #[derive(Clone, Debug, Default)]
 struct ByLock {
     highest: HashMap<u64, u64>,
@@ -98,7 +98,7 @@ impl ByLock {
 }
 
 impl Fence {
-    /// The highest token that was minted or seen, or 0.
+    /// The value that the next token from [`mint`](Self::mint) must exceed. It starts at 0.
     pub fn highest(&self) -> u64 {
         self.highest
     }
@@ -130,8 +130,8 @@ impl Fence {
         }
     }
 
-    /// The highest token of a vote (this quorum node's grant to a coordinator) since the server started, or 0 if there
-    /// was none.
+    /// The highest token of a vote (this quorum node's grant to a coordinator) that [`voted`](Self::voted) has
+    /// recorded, or 0 if there is none. This includes tokens read from stored locks, which may predate a restart.
     pub fn highest_voted(&self) -> u64 {
         self.highest_voted
     }

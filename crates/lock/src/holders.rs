@@ -23,7 +23,7 @@ pub enum Holder {
 }
 
 impl Holder {
-    /// The holder of a lock in this state.
+    /// Extracts the holder from a lock's `state`.
     pub(super) fn of(state: &LockState<'_>) -> Self {
         match state {
             // For a lock taken with a plain `SET`, the whole value is the holder's name. If that is not a valid owner

@@ -22,7 +22,7 @@ pub enum LockEvent {
     Released,
     /// The lock was granted to its first waiter.
     HandedOver,
-    /// The lease expired while the lock had waiters.
+    /// The lock is being handed to a waiter because the previous holder's lease expired.
     Expired,
     /// The watchdog stopped renewing a lease, because the owner no longer holds the lock or the server kept refusing
     /// the renewal.
@@ -37,7 +37,7 @@ pub enum LockEvent {
 pub trait Keyspace {
     /// Reads a lock's state for one requester. Fails if the key holds something other than a lock.
     ///
-    /// First removes a bounded number of expired shares. Any remaining expired shares are ignored.
+    /// May first remove a bounded number of expired shares. Any remaining expired shares are ignored.
     fn state(
         &mut self,
         lock: Lock<'_>,
@@ -94,13 +94,15 @@ pub trait Keyspace {
     /// Emits a keyspace notification for a lock.
     fn notify(&mut self, lock: Lock<'_>, event: LockEvent);
 
-    /// Publishes a message to a `QUEUE` waiter: its request id to prompt a retry, or [its grant](crate::announcements).
+    /// Publishes a message on a `QUEUE` waiter's `NOTIFY` channel. The message is either the request id, which prompts
+    /// the client to retry, or [the grant itself](crate::announcements).
     fn publish(&mut self, channel: &[u8], message: &[u8]);
 
     /// Whether the AOF is enabled, so that the server persists writes before it replies.
     fn has_append_only_file(&self) -> bool;
 
-    /// Whether the server accepts writes for a lock now.
+    /// Whether the server accepts writes now. The result can be true for a lock that has moved to another cluster node;
+    /// [`redirection`](Self::redirection) detects that case.
     fn accepts_writes(&mut self, lock: Lock<'_>) -> bool;
 
     /// Returns the cluster redirection for a lock that another node now serves.

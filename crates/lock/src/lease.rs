@@ -50,7 +50,7 @@ impl Deadline {
         self.0.saturating_sub(now.0).max(0)
     }
 
-    /// When the lease is over. It lasts through the millisecond of its deadline.
+    /// The first instant at which the lease has expired, which is the start of the millisecond after the deadline.
     pub fn end(self) -> UnixMicros {
         UnixMillis(self.0.saturating_add(1)).as_micros()
     }

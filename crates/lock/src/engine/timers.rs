@@ -32,8 +32,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Whether more timer work is due now. Expired leases do not count: the server expires keys by a cached clock,
-    /// which may lag behind `now`, so an immediate recheck could find the lock still held.
+    /// Whether more timer work is due now. Rechecks of expired leases do not count: the server expires keys by a cached
+    /// clock, which may lag behind `now`, so an immediate recheck could find the lock still held.
     pub fn is_behind(&self, now: Now) -> bool {
         let wakeup = self.next_wakeup();
         wakeup.at_once || wakeup.monotonic.is_some_and(|at| at <= now.monotonic)
@@ -66,8 +66,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Ends the pause on grants (the quiet time). If there was one, schedules a recheck of all queues, so that their
-    /// waiters get the free locks.
+    /// Ends the quiet time. If there was one, schedules a recheck of all queues, so that their waiters get the free
+    /// locks. Grants stay paused while a [`Doubt`] is set.
     pub fn end_quiet(&mut self) {
         if self.quiet.end() {
             self.waits.mark_all();
@@ -98,7 +98,9 @@ impl<C: Client> Engine<C> {
         accepts_writes
     }
 
-    /// Offers the locks that are due for a recheck to their waiters. Returns false if the server refuses writes.
+    /// Undoes undelivered grants, resumes the re-entries and retries that were queued during a quiet time, and offers
+    /// one batch of due locks to their waiters. Returns false if any of this must wait because the server refuses
+    /// writes.
     fn offer_due(&mut self, keys: &mut impl Keyspace, now: Now) -> bool {
         self.steps = SLICE;
         if let Some(hold) = self.undelivered.last() {

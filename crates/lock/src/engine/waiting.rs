@@ -66,7 +66,7 @@ pub(super) struct Arrival {
 }
 
 impl<C: Client> Engine<C> {
-    /// Whether a request for a busy lock fails instead of waiting. Counts the refusal if so.
+    /// Whether a request for a busy lock fails instead of waiting. If so, increments `stats.refusals`.
     pub(super) fn refuses_wait(
         &mut self,
         request: &Request<'_>,
@@ -207,10 +207,10 @@ impl<C: Client> Engine<C> {
         self.waits.find(&name, &asked.owner.into(), asked.request?)
     }
 
-    /// Builds a request's wait state, and blocks its client if requested. Returns `None` if the server refused to
-    /// block.
+    /// Builds a request's wait state, and blocks its client if requested. Returns `None` if the server refused to block
+    /// the client, or if the request does not ask to wait.
     ///
-    /// If too many clients are blocked, a `QUEUE` request gets an immediate reply instead.
+    /// A `QUEUE` request is queued without blocking if its client cannot block, or if too many clients are blocked.
     fn wait_state(
         &self,
         request: &Request<'_>,

@@ -94,8 +94,9 @@ impl<C: Client> Engine<C> {
     /// disconnected now.
     ///
     /// Retries normally stop when a third of the TTL is left, so that the holder has time to stop its work. If the
-    /// server has just woken from a stall with less than that left, retries continue briefly, since the lock can still
-    /// be saved once the replicas respond.
+    /// server has just woken from a stall with less than that left, the lock can still be saved once the replicas
+    /// respond. Retries then continue until `CONFIRMATION_MS` after the stall, provided that the lease lasts at least
+    /// `RETRY_MS` longer.
     fn next_attempt(&self, watch: &Watch, left_ms: u64, now: Now) -> Option<u64> {
         if left_ms > watch.ttl.millis() / 3 {
             return Some(left_ms / 3);

@@ -21,7 +21,7 @@ const MARK_EVERY_MS: u64 = 1_000;
 pub struct Replication {
     /// The primary's replication id and current offset.
     pub end: Position,
-    /// The offset that each connected replica has acknowledged.
+    /// The offset that each online replica has acknowledged. Replicas that are still in a full sync are left out.
     pub acknowledged: Vec<u64>,
     /// The setting `min-replicas-to-write`.
     pub needed: usize,
@@ -58,8 +58,8 @@ pub struct Isolation {
 
 #[derive(Clone, Copy, Debug, Default)]
 enum State {
-    /// The server has not yet met `min-replicas-to-write` as a primary, or it lost its replicas in a situation where no
-    /// other server can have replaced it.
+    /// There is no contact with replicas to track. The server has not met `min-replicas-to-write` since the last reset,
+    /// or it lost its replicas while in a cluster or as one of only two servers.
     #[default]
     Unconnected,
     Connected(Contact),
@@ -79,11 +79,13 @@ struct Break {
     last_contact: Contact,
     quiet_ms: u64,
     is_in_cluster: bool,
-    /// How many replicas have connected that may have followed another primary.
+    /// The number of sync requests from replicas that may have followed another primary. A replica that reconnects can
+    /// be counted more than once.
     strangers: usize,
     /// Whether a replica that cannot have followed another primary has reconnected since the last call of `review`.
     has_just_returned: bool,
-    /// Two recent offsets of the primary, the older one first.
+    /// The last two samples of the primary's replication offset, the older one first. An acknowledgement counts as
+    /// recent only if its offset is above the older sample.
     marks: [u64; 2],
     marked_at: Now,
     /// When all leases that another primary could have granted will have expired. That is `quiet_ms` after enough
@@ -198,13 +200,16 @@ impl Break {
         }
     }
 
-    /// Whether it is certain that a replica which reconnects at position `from` has not followed another primary
+    /// Whether a replica that reconnects at position `from` can be trusted not to have followed another primary
     /// meanwhile.
     ///
-    /// Three conditions must hold. First, the replica reports this primary's replication id, which following another
-    /// primary would have changed. Restarting from a snapshot brings the old id back, so second, its offset is no lower
-    /// than the one acknowledged at the last contact. A very recent snapshot passes that check too, so third, it
-    /// returns within `quiet_ms`, before another primary can start granting.
+    /// Three conditions must hold:
+    ///
+    /// - The replica reports this primary's replication id. Following another primary would have changed the id.
+    /// - Its offset is at least the one acknowledged at the last contact. This catches a replica that got the old id
+    ///   back by restarting from an older snapshot.
+    /// - It returns within `quiet_ms` of the last contact, before another primary can start granting. This is needed
+    ///   because a very recent snapshot passes the first two checks.
     fn has_followed_nobody_else(&self, from: Position, now: Now) -> bool {
         let Contact { at, acknowledged } = self.last_contact;
         (from.id == acknowledged.id || !Rule::OwnHistory.applies())

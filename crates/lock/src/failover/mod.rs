@@ -46,7 +46,8 @@ struct Demotion {
     end: Position,
     highest_token: u64,
     majority_at: Now,
-    /// The replication id of the first primary that this server followed after its demotion, and when it began to.
+    /// The first primary that this server replicated from after its demotion: that primary's replication id, and the
+    /// time at which `Failover::follows` recorded the id.
     successor: Option<(ReplicationId, Now)>,
 }
 
@@ -96,9 +97,9 @@ impl Timing {
     ///
     /// The limit is normally `quiet_ms`, because any promoted server pauses grants for that long. If a primary needs
     /// more than one replica, there are enough other servers for a third primary to run unnoticed. The limit is then
-    /// lower by twice `lag_ms`, because a primary keeps counting a departed replica for `lag_ms`. So the third
-    /// primary's pause can start that long before the measured time begins, and it can keep granting that long after
-    /// the measured time ends.
+    /// lower by twice `lag_ms`, because a primary keeps counting a departed replica for `lag_ms`. The third primary's
+    /// pause can therefore start `lag_ms` before the measured interval, and its grants can continue for `lag_ms` after
+    /// the interval.
     fn max_gap_ms(self) -> u64 {
         if self.needed_replicas > 1 && Rule::LagMargin.applies() {
             self.quiet_ms.saturating_sub(self.lag_ms.saturating_mul(2))
@@ -138,7 +139,8 @@ impl Failover {
         });
     }
 
-    /// Records that this server was pointed at a new primary. It may have been a replica already.
+    /// Records that this server was pointed at a new primary. If this server was already a replica, it discards the
+    /// state for its [`Proof`].
     pub fn demoted(&mut self, mut old: OldPrimary) {
         old.is_quiet |= self.isolation.has_strangers() && Rule::NoStrangers.applies();
         self.isolation.reset();
@@ -191,8 +193,9 @@ impl Failover {
         Rule::WholeHistory.require(missing == 0, Rejection::MissingWrites(missing))?;
 
         Rule::Majority.require(promotion.gap_ms.is_some(), Rejection::NoMajority)?;
-        // Bound the time for which neither primary had enough replicas. Each server measured its own part of that time.
-        // The two parts overlap, so their sum is an upper bound that needs no comparison of clocks.
+        // Bound the time for which neither primary had enough replicas. The old primary measured from the start of that
+        // time until it followed this server. This server measured from its promotion until the end. The intervals
+        // overlap, so their sum is an upper bound that needs no comparison of clocks.
         let gap_ms = proof.gap_ms.saturating_add(promotion.gap_ms.unwrap_or(0));
         let max_ms = promotion.max_gap_ms;
         Rule::ShortGap.require(gap_ms < max_ms, Rejection::TooSlow { gap_ms, max_ms })?;

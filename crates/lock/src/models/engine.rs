@@ -36,7 +36,8 @@ const LIMITS: Limits = Limits {
     blocked: 100,
 };
 
-/// A result delivered to a waiter, with the request's number.
+/// A result delivered to a waiter, with the request's id. Any Pub/Sub message counts as `Granted`, even if it only
+/// prompts a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Delivered {
     Granted(u32),
@@ -92,7 +93,7 @@ pub enum Op {
     SetClock(i16),
     /// Whole databases are emptied.
     Flush,
-    /// Pauses grants for leases of up to this many milliseconds, as a server does after a promotion (the quiet time).
+    /// Starts a quiet time, as after a promotion. Grants pause for this many milliseconds, plus a margin for drift.
     Quiet(u16),
 }
 
@@ -343,7 +344,7 @@ impl Server {
         }
     }
 
-    /// Microseconds until something is due; `None` when nothing ever will be.
+    /// Microseconds until the engine's timer should fire, or `None` if no work is scheduled.
     fn next_due(&self, now: Now) -> Option<u64> {
         let wakeup = self.engine.next_wakeup();
         let expiry = wakeup.expiry.map(|at| at.0.saturating_sub(now.wall.0));
@@ -438,11 +439,14 @@ struct Model {
     grants: u32,
     /// For each request with a `REQID`, the sequence number of its grant or withdrawal.
     requests: BTreeMap<RequestKey, u32>,
-    /// The `(lock, grant)` pairs that were released or withdrawn. A retry of these gets `ENDED`.
+    /// The `(lock, grant number)` pairs for which a retry gets `ENDED`, because the lock was released or the request
+    /// was withdrawn.
     ended: BTreeSet<(u8, u32)>,
-    /// For each grant to a `QUEUE` waiter, by grant number: the time by which the client must retry to collect it.
+    /// Uncollected grants to `QUEUE` waiters that had no blocked client. Maps the grant number to the time by which the
+    /// client must retry to collect the grant.
     unclaimed: BTreeMap<u32, u64>,
-    /// The grant number and queue position of `QUEUE` waiters whose lease was capped at `MAX_TTL`.
+    /// The grant number and queue position of `QUEUE` waiters whose lease was capped at `MAX_TTL`. Such a lease can
+    /// expire before the client is due to retry, so the retry gets the queue position back.
     ranks: BTreeMap<RequestKey, (u32, u32)>,
     wall: i64,
     monotonic: u64,
@@ -612,8 +616,9 @@ impl Model {
         }
     }
 
-    /// Whether the wait-for graph has a path from the request `who` to the owner `requester`. Edges lead to holders, and to
-    /// multi-key requests ahead in the queue.
+    /// Whether the wait-for graph has a path from the request `who` to the owner `requester`. A request has edges to
+    /// the holders that block it, and to the owners of multi-key requests ahead of it. `place` is the id of `who` if it
+    /// is already queued.
     fn leads_to(
         &self,
         requester: &str,

@@ -24,7 +24,7 @@ use std::num::NonZeroU32;
 const LOCK: Lock<'static> = Lock { db: 0, key: b"k" };
 const CLIENTS: usize = 3;
 
-/// A connection, which never blocks.
+/// A simulated client connection with its id. Requests in this model never block.
 #[derive(Debug)]
 struct Connection(u64);
 
@@ -96,7 +96,8 @@ struct World {
     ms: u64,
     calls: [Option<Call>; CLIENTS],
     connections: [u64; CLIENTS],
-    /// Every request that was sent. Any of them can arrive at any time, as can any message.
+    /// Every acquire request that was sent, with its client's index. A step can deliver any of the last four, to
+    /// simulate a delayed or duplicated request.
     requests: Vec<(usize, Call)>,
     grants_by_message: usize,
 }

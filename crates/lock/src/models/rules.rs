@@ -1,7 +1,8 @@
-//! Compares the rules with a naive model, on random histories of one exclusive lock.
+//! Compares the acquire, renew and release decisions of [`crate::rules`] with a naive model, on random histories of one
+//! exclusive lock.
 //!
-//! The rules work on a key's bytes and deadline. The model keeps the holder as a struct, and checks only that new
-//! tokens rise.
+//! The rules work on a key's bytes and deadline. The model keeps the holder as a struct. It does not predict the value
+//! of a new token, but checks that the token exceeds all earlier ones.
 
 use crate::fence::{Fence, Token};
 use crate::lease::{Deadline, Ttl};

@@ -24,11 +24,11 @@ pub struct Monitor {
     /// The shortest wait that is logged.
     pub slow_wait_ms: u64,
     /// Keys that are held for a long time on purpose, such as leader locks. They are excluded from the histograms,
-    /// which they would dominate.
+    /// which they would dominate. Slow waits for them are not logged either, but slow holds are.
     pub long_held: KeyPatterns,
     pub hold_times: Histogram,
     pub wait_times: Histogram,
-    /// Slow waits that ended without the lock.
+    /// The number of waits that lasted at least `slow_wait_ms` and ended without a grant, except on `long_held` keys.
     pub slow_timeouts: u64,
 }
 

@@ -1,7 +1,7 @@
 //! The entries of `LOCK.SLOWLOG`.
 //!
-//! Each kind of event has its own ring. One long hold can cause thousands of long waits, which would otherwise push
-//! out the entry that explains them.
+//! Each kind of event has its own ring buffer, because one long hold can cause thousands of long waits. In a single
+//! buffer, those waits would evict the entry for the hold that caused them.
 
 use crate::fence::Token;
 use crate::name::{Lock, LockName};

@@ -18,7 +18,7 @@ pub(super) const FIVE: Layout = Layout {
     ..THREE
 };
 
-/// A planned failover, and a request to the new primary.
+/// The steps of a planned failover from server `old` to server `new`, followed by an acquire on `new`.
 pub(super) fn hand_over(old: usize, new: usize) -> Vec<Step> {
     vec![
         Promote(new),
@@ -67,8 +67,9 @@ fn of_returns() -> Vec<Example> {
     let woken = &[Thaw(0), Follow(2, 0), Wait(5_000), Acquire(0)];
     add(Rule::Stall, &[&[Freeze(0)], replaced, granted, woken]);
 
-    // In these histories, server 1 only renews a lease that server 0 granted. Server 0 misses the renewal and sees the
-    // lease expire, but must not grant the lock again.
+    // In the next three histories, primary 0 grants the lock and is then replaced by server 1, where the holder renews
+    // its lease. Server 0 never receives the renewal, so its copy of the lock expires while the lock is still held.
+    // Server 0 must not grant the lock again, nor may server 2 after taking over from it (`vouched`).
     let held = &[Acquire(0), Sync(1), Sync(2)];
     let renewed = &[Wait(TTL - 2_000), Renew(1)];
     add(Rule::OwnHistory, &[held, replaced, renewed, returned]);

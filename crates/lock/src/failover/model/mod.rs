@@ -137,7 +137,8 @@ fn a_primary_that_nobody_can_have_replaced_does_not_pause() {
         ),
         (THREE, &[Cut(1), Cut(2), Wait(2 * QUIET), Sync(1)]),
         // Primary 0 loses both replicas. Replica 2 returns from a backup, which could hide a failover to replica 1.
-        // Replica 1 then reconnects with its history intact, ruling that out, so primary 0 need not pause.
+        // Replica 1 then resumes acknowledging on its old connection. That rules out a failover, so primary 0 may grant
+        // again at once.
         (
             THREE,
             &[

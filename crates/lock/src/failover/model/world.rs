@@ -22,7 +22,7 @@ const CRON: u64 = 1_000;
 pub(super) struct Layout {
     pub(super) servers: usize,
     pub(super) clocks_ahead: [u64; 5],
-    /// A server without `lock.max-ttl`. No client acquires there.
+    /// The index of a server that runs without `lock.max-ttl`, if any. `Acquire` steps on that server do nothing.
     pub(super) unprotected: Option<usize>,
 }
 
@@ -38,12 +38,12 @@ pub(super) enum Step {
     Follow(usize, usize),
     /// `Acquire` and `Follow` in one transaction.
     AcquireAndFollow(usize, usize),
-    /// Cuts a replica off from its primary, until its next `Sync` or `Follow` step.
+    /// Cuts a replica off from its primary, until its next `Sync` or `Follow` step, or until it restarts.
     Cut(usize),
     Sync(usize),
-    /// Closes a replica's connection. It opens another when it next syncs.
+    /// Closes a replica's connection to its primary. The replica reconnects when it next syncs.
     Disconnect(usize),
-    /// Acknowledgements that were held up in the network reach a primary.
+    /// A primary receives acknowledgements from its replicas that were delayed in the network.
     LateAcks(usize),
     Freeze(usize),
     Thaw(usize),
@@ -71,7 +71,8 @@ struct Hold {
     until: u64,
 }
 
-/// A server's replicated state. `history` stands for the replication id, and increases with each promotion.
+/// A server's replicated state. `history` stands for the replication id. A server gets a new one when it is promoted or
+/// restarts as a primary.
 #[derive(Clone, Copy, Default)]
 struct Data {
     history: u64,
@@ -242,8 +243,8 @@ impl World {
 
     /// Delivers delayed acknowledgements to primary `at`, so that replicas which have left seem to be alive again.
     ///
-    /// Assumption: they arrive only after the primary has noticed that it has too few replicas. Otherwise it would keep
-    /// accepting writes alongside its successor.
+    /// Assumption: delayed acknowledgements arrive only after the primary has noticed that it has too few replicas.
+    /// Otherwise it would keep accepting writes alongside its successor.
     fn deliver_late_acks(&mut self, at: usize) {
         let server = &mut self.servers[at];
         if !server.has_majority {
@@ -348,7 +349,7 @@ impl World {
         self.holder = Some(hold(self.time));
     }
 
-    /// The holder's token, if server `at` would accept it in a renewal or release.
+    /// The holder's token, if its lease is still running, and server `at` has the lock and accepts writes.
     fn held_token(&self, at: usize) -> Option<Token> {
         let holder = self.holder.filter(|hold| self.time < hold.until)?;
         self.lock(at)
@@ -433,7 +434,8 @@ impl World {
         }
     }
 
-    /// A replica catches up with the server that it follows, which may be a replica too.
+    /// Lets replica `at` catch up with the server that it follows, if it can reach that server. The source may itself
+    /// be a replica.
     fn sync(&mut self, at: usize) {
         let Some(from) = self.servers[at].follows else {
             return;
@@ -502,9 +504,9 @@ impl World {
     /// Asks the demoted server `at` for its [`Proof`] that its successor has every lock, and keeps the proof for a
     /// later `Present` step.
     ///
-    /// The proof names as successor the first new primary that is reported to `Failover::follows`. A real server
-    /// reports it soon after connecting, unless it is still loading data. The model reports it only here, to test the
-    /// worst case: by now the server may be replicating a different primary's data.
+    /// The successor in the proof is the first new primary that is passed to `Failover::follows`. A real server calls
+    /// `follows` soon after connecting, unless it is still loading data. The model delays the call until here, to test
+    /// the worst case: by now the server may be replicating a different primary's data.
     fn fetch(&mut self, at: usize) {
         let now = self.now(at);
         let server = &mut self.servers[at];
