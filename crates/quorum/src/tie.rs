@@ -1,9 +1,9 @@
 //! Tie-breaking for non-blocking acquires: distinguishes a busy lock from votes split between concurrent requests.
 //!
 //! Concurrent requests can each get some votes and none a majority. So a refused request that got a vote retries. From
-//! then on it has a place in the queues like a waiter, and a node that undoes its vote reserves the lock for it. The
-//! earliest request therefore gets a vote in every round, and eventually wins. The others give up after a round without
-//! a vote.
+//! then on it is in the nodes' queues like a blocking request, and a node that undoes its vote reserves the lock for
+//! it. The earliest request therefore gets a vote in every round, and eventually wins. The other requests give up after
+//! a round in which they get no vote.
 //!
 //! In its first round, a request does not join the queues. Otherwise a request that gives up after that round could
 //! take votes away from the earliest request.
@@ -14,7 +14,7 @@
 use crate::round::{NodeReply, NodeSet, Nodes};
 use std::time::Duration;
 
-/// After this many rounds, a request retries only if the nodes notify it.
+/// After this many rounds, a request retries only if a node has notified it and the lock is free on a majority.
 const ROUNDS: u8 = 8;
 
 /// The hard limit on the rounds of one request.
@@ -35,7 +35,7 @@ pub struct Tie {
 /// The next action after a refused round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Give up, because somebody else holds the lock, waits for it, or is about to get it.
+    /// Give up: another client holds the lock or is ahead of this request, or the limit on rounds is reached.
     Busy,
     /// Wait for the outstanding replies, because one of those nodes may have voted for this request.
     Listen,
@@ -74,11 +74,11 @@ impl Tie {
         self.is_repeated() || !self.refused.contains(node)
     }
 
-    /// Returns the nodes that the round should stop waiting for. If a majority has replied but too few granted the
-    /// lock, and all remaining nodes are in `down`, it returns those nodes.
+    /// Returns the nodes that the round should stop waiting for. These are the nodes that have not replied, provided
+    /// that all of them are `down`, and that a majority has granted or refused the lock but too few have granted it.
     ///
-    /// From round number `ROUNDS` on, it returns the empty set. The request is then about to give up, so it waits in
-    /// case one of those nodes has recovered.
+    /// From round number `ROUNDS` on, returns the empty set. The request is then about to give up, so it waits in case
+    /// a node in `down` has recovered.
     pub fn not_worth_waiting_for(&self, nodes: Nodes, down: NodeSet) -> NodeSet {
         let (granted, majority) = (self.granted.count(), nodes.majority());
         let is_divided = granted < majority && granted + self.refused.count() >= majority;
@@ -89,8 +89,10 @@ impl Tie {
         }
     }
 
-    /// Decides the next action after a refused round. `has_turn` means that the request was notified and the lock is
-    /// free on a majority.
+    /// Decides whether to retry, wait for more replies or give up, after a round has failed to acquire the lock.
+    ///
+    /// `down` is the set of nodes from which no reply is expected. `has_turn` is true if the lock is free on a
+    /// majority, and a node has notified the request of a free lock since the round began.
     pub fn next(&self, down: NodeSet, has_turn: bool) -> Next {
         if has_turn && self.rounds < MOST_ROUNDS {
             Next::Again(Duration::ZERO)

@@ -1,7 +1,7 @@
-//! Tracks, from replies and notifications, whether a waiter's turn has come.
+//! Tracks whether a waiter's turn has come, that is, whether its coordinator should ask the nodes for the lock again.
 //!
-//! A node notifies its first waiter when the lock becomes free there. One notification does not start a round, because
-//! the other nodes may not have seen the release yet. The coordinator waits until the lock is free on a majority.
+//! A node notifies its first waiter when the lock becomes free there. One notification may be too early for a retry,
+//! because the other nodes may not have seen the release yet. The turn comes once the lock is free on a majority.
 
 use crate::round::{NodeReply, NodeSet, Nodes};
 
@@ -9,8 +9,8 @@ use crate::round::{NodeReply, NodeSet, Nodes};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Turn {
     pub(super) free: NodeSet,
-    /// Whether a notification has arrived since the latest round began. Without one, a retry would have the same
-    /// outcome.
+    /// Whether a node has notified the waiter since the latest round began, or `withdrawn` was called. Otherwise an
+    /// immediate retry would probably fail again.
     pub(super) is_notified: bool,
     /// Whether any node has ever voted for this request.
     had_vote: bool,
@@ -23,8 +23,8 @@ impl Turn {
     }
 
     /// Returns the nodes on which the lock is free, if they are a minority. Another client then probably holds the
-    /// lock, and its next renewal will restore its hold on these nodes. A vote for this waiter would block that, so the
-    /// caller undoes its votes there at once.
+    /// lock, and its next renewal will restore its hold on these nodes. A vote for this waiter would keep the hold from
+    /// being restored, so the caller undoes the waiter's votes on these nodes at once.
     ///
     /// Returns `None` until some node has voted for this request in a failed round. Before that, a minority usually
     /// just means that the lock was released, and a nearby node's notification arrived before the others.

@@ -43,7 +43,8 @@ pub fn command(name: impl AsRef<OsStr>) -> Command {
     command
 }
 
-/// Runs a documented `redis-lock-top` command line against `server`, in one-shot mode.
+/// Runs `redis-lock-top` against `server`, with `arguments` taken from the documentation. Drops their `redis://` URLs,
+/// and makes the program exit after one report. Returns its standard error if it fails.
 pub fn runs_once(server: &Server, arguments: &[&str]) -> Result<(), String> {
     let mut arguments = arguments.to_vec();
     arguments.retain(|argument| !argument.starts_with("redis://"));

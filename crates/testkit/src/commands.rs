@@ -1,4 +1,4 @@
-//! The expected metadata of every module command, for tests that iterate over all commands.
+//! The expected metadata of the modules' commands, for tests that iterate over them.
 
 use crate::Flavour;
 
@@ -9,8 +9,8 @@ pub struct Described {
     pub complexity: &'static str,
     /// The arguments as `redis-cli` shows them.
     pub syntax: &'static str,
-    /// The arguments as `COMMAND DOCS` describes them: the name, the type and, for an option, the
-    /// word that introduces it.
+    /// The arguments as `COMMAND DOCS` describes them: the name, the type and, for an option, its keyword. The keyword
+    /// is empty for a required argument, and `...` for an optional one that can be repeated.
     pub args: &'static [(&'static str, &'static str, &'static str)],
     pub arity: i64,
     pub flags: &'static str,
@@ -36,7 +36,7 @@ const MESSAGE: (&str, &str, &str) = ("message", "string", "");
 const SHARED: (&str, &str, &str) = ("shared", "pure-token", "SHARED");
 const COUNT: (&str, &str, &str) = ("count", "integer", "COUNT");
 
-/// Every command of both modules.
+/// The commands of the lock module and the coordinator module, except for deprecated ones.
 pub const COMMANDS: &[Described] = &[
     Described {
         name: "LOCK.ACQUIRE",
@@ -427,7 +427,7 @@ impl Described {
         self.flags.split(' ').any(|flag| flag == "write")
     }
 
-    /// A valid call of the command on `key`, with only its required arguments.
+    /// Builds a call of the command on `key`, with placeholder values for its other required arguments.
     pub fn call(&self, key: &str) -> Vec<String> {
         let value = |(name, kind, _): &(&str, &str, &str)| match (*name, *kind) {
             (_, "key" | "keys") => key.to_owned(),

@@ -25,7 +25,7 @@ impl Events {
         }
     }
 
-    /// The events published since the previous call. This includes those of every command that has already replied.
+    /// Returns the events that have not been read yet, including those of every command that has already replied.
     pub fn so_far(&mut self) -> Vec<Words> {
         self.marks += 1;
         let mark = format!("mark-{}", self.marks);

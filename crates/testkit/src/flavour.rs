@@ -119,7 +119,7 @@ impl Flavour {
 
     /// Whether this server has the bug valkey#4024: notifying a module of a keyspace event switches the current client
     /// to that event's database. To avoid the bug, the module subscribes to fewer events on these servers. It then sees
-    /// only removals and overwrites of keys, not TTL changes.
+    /// removals, overwrites and sorted-set events, but not TTL changes.
     pub fn misleads_clients(self) -> bool {
         self.at_least("valkey-8.1") && !self.at_least("valkey-9.1.2")
     }

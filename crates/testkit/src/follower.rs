@@ -1,8 +1,8 @@
 //! Detects unreplicated writes by giving test servers a replica.
 //!
-//! With `REDIS_LOCK_REPLICAS=1`, each server that loads the module gets a replica that does not load it. If the server
-//! is still a reachable primary at the end of the test, both must have the same data. No replica is added to cluster
-//! nodes, to servers that are replicas themselves, or after `without_follower`.
+//! With `REDIS_LOCK_REPLICAS=1`, a server that loads the lock module gets a replica that does not load it. If the
+//! server is still a reachable primary at the end of the test, both must have the same data. No replica is added if the
+//! test configures the server as a cluster node or a replica, or calls `without_follower`.
 
 use std::env;
 use std::thread;
@@ -18,7 +18,8 @@ pub(super) fn is_on() -> bool {
     env::var_os("REDIS_LOCK_REPLICAS").is_some_and(|value| value == "1")
 }
 
-/// The replica that is added to a test server. When dropped, it asserts that both have the same data.
+/// The replica that is added to a test server. On drop, it asserts that it has the same data as that server, provided
+/// that the server is still a reachable primary.
 pub(super) struct Follower {
     replica: Box<Server>,
     primary: u16,

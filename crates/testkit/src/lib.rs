@@ -19,11 +19,11 @@
 //! - [`SetClock`] fakes the wall clock, and [`SilentResolver`] fakes DNS.
 //! - [`Server::load_neighbour`] loads another module that handles the same keyspace events.
 //!
-//! These environment variables apply to every server:
+//! These environment variables change how test servers are started:
 //!
-//! - `REDIS_LOCK_REPLICAS=1` adds a replica, whose data is compared at the end of the test.
-//! - `REDIS_LOCK_CONFIG` adds settings, and `REDIS_LOCK_NEIGHBOUR` loads the other module.
-//! - `REDIS_LOCK_TLS=1` enables TLS, and `REDIS_LOCK_CLUSTER=1` makes each server a one-node cluster.
+//! - `REDIS_LOCK_REPLICAS=1` gives most servers a replica, whose data is compared at the end of the test.
+//! - `REDIS_LOCK_CONFIG` adds settings, and `REDIS_LOCK_NEIGHBOUR` loads the module of [`Server::load_neighbour`].
+//! - `REDIS_LOCK_TLS=1` enables TLS, and `REDIS_LOCK_CLUSTER=1` makes each standalone primary a one-node cluster.
 
 // Tests report failure by panicking.
 #![allow(

@@ -11,8 +11,7 @@ static LIBRARY: LazyLock<PathBuf> = LazyLock::new(|| {
     preload::build(dir, "neighbour", include_str!("neighbour.c"))
 });
 
-/// Returns the path of a test module that reads the key of each keyspace event, and deletes the key if its name begins
-/// with `prey`.
+/// Returns the path of the test module that [`Server::load_neighbour`] loads, compiling it on first use.
 pub(super) fn library() -> &'static Path {
     &LIBRARY
 }
@@ -39,8 +38,8 @@ impl Server {
         assert_eq!(self.call(("MODULE", "LOAD", path)), "OK");
     }
 
-    /// Loads a module that reads the key of each keyspace event, and deletes keys that begin with `prey`. With
-    /// `REDIS_LOCK_NEIGHBOUR` it is already loaded.
+    /// Loads a test module that subscribes to keyspace events. Its handler reads the event's key, and deletes the key
+    /// if its name begins with `prey`. With `REDIS_LOCK_NEIGHBOUR`, the module may already be loaded.
     pub fn load_neighbour(&self) {
         let path = library().to_str().expect("a path of text");
         let loaded = self.call(("MODULE", "LOAD", path));

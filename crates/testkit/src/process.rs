@@ -24,7 +24,7 @@ pub(super) struct Process {
     port: u16,
     dir: PathBuf,
     log: PathBuf,
-    /// Whether the test has ended the process on purpose.
+    /// Whether the process has exited and `finish` was called, so that `drop` need not check or kill it.
     over: bool,
 }
 
@@ -143,7 +143,7 @@ impl Process {
         self.child.wait().expect("a process to wait for")
     }
 
-    /// Sends a shutdown command. The server replies only if it refuses.
+    /// Sends a shutdown command. Any reply is returned as an error, because the server replies only if it refuses.
     pub(super) fn request_shutdown(&self, command: &str) -> Result<(), String> {
         if let Ok(mut connection) = Raw::connect(self.port)
             && connection.try_send(&command.to_words()).is_ok()

@@ -13,7 +13,7 @@ use super::builder::free_port;
 /// The part of the replication handshake that precedes the replica's port.
 const LISTENING_PORT: &[u8] = b"listening-port\r\n$";
 
-/// A TCP proxy that forwards connections to a server, and can be told to delay traffic. Delayed data is lost if the
+/// A TCP proxy that forwards connections to a server, and can be told to delay traffic. Delayed data may be lost if the
 /// server exits or the connection closes.
 pub struct Proxy {
     port: u16,
@@ -79,7 +79,8 @@ impl Proxy {
         self.network.server.store(server, Ordering::Relaxed);
     }
 
-    /// Holds back all data to `replica`. Its acknowledgements still arrive, so the primary counts it as healthy.
+    /// Holds back all data to the replica that listens on port `replica`. The replica's acknowledgements still arrive,
+    /// so the primary counts it as healthy.
     pub fn hold_back_from(&self, replica: u16) {
         self.change(|held| {
             held.replicas.insert(replica);

@@ -9,8 +9,8 @@ use super::wait::deadline;
 use super::wire::Wire;
 use super::words::{ToWords, Words};
 
-/// A connection to a test server. Its methods panic on a timeout, a disconnect or a malformed reply, except those that
-/// return an `io::Result`.
+/// A connection to a test server. Sending a command or reading a reply panics on a timeout, a disconnect or a malformed
+/// reply. The `try_` methods return the error instead.
 pub struct Raw {
     stream: BufReader<Wire>,
     /// The last command sent, for failure messages.

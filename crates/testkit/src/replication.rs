@@ -41,7 +41,7 @@ impl ReplicationStream {
         self.connection.read().to_words()
     }
 
-    /// Returns all commands replicated since the previous call, including `SELECT` and `PING`.
+    /// Returns all replicated commands that have not been read yet, including `SELECT` and `PING`.
     ///
     /// To know where to stop reading, makes the server replicate a marker command that changes no key. The marker is
     /// normally a `PUBLISH`. A cluster does not replicate `PUBLISH`, so there it is the `REPLCONF GETACK` that `WAIT`

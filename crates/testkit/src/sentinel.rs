@@ -21,7 +21,7 @@ use super::words::ToWords;
 const SENTINELS: usize = 3;
 const QUORUM: usize = 2;
 
-/// The initial `down-after-milliseconds`. It is effectively infinite, so that load cannot trigger a failover.
+/// The initial `down-after-milliseconds`. It is so long that a busy machine does not trigger a failover.
 const UNHURRIED: u32 = 600_000;
 
 /// Sentinel's ping interval in milliseconds. Sentinel promotes a replica only if its last `INFO` reply is at most five
@@ -59,8 +59,8 @@ fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
 pub struct Sentinels(Vec<Sentinel>);
 
 impl Sentinels {
-    /// Starts Sentinels for the primary and replicas on these ports. They do not start a failover on their own until
-    /// [`Self::find_down_after`] is called.
+    /// Starts Sentinels for the primary and replicas on these ports. They tolerate an unresponsive primary for ten
+    /// minutes, so a test that wants an automatic failover calls [`Self::find_down_after`] or [`Self::replace`].
     pub fn watch(flavour: Flavour, primary: u16, replicas: &[u16]) -> Self {
         let sentinels = (0..SENTINELS).map(|_| Sentinel::start(flavour, primary));
         let sentinels = Self(sentinels.collect());
@@ -135,7 +135,7 @@ impl Sentinels {
         next
     }
 
-    /// Waits until each Sentinel sees the other Sentinels and `replicas` as healthy.
+    /// Waits until each Sentinel sees the primary, the other Sentinels and `replicas` as healthy.
     pub fn wait_until_ready(&self, replicas: &[u16]) {
         for sentinel in &self.0 {
             wait_until("a sentinel that is ready", || sentinel.is_ready(replicas));

@@ -1,4 +1,4 @@
-//! A bounded model checker: explores every interleaving of a few clients, their rounds, the nodes and the messages.
+//! A bounded model checker: explores the interleavings of two clients, their rounds, the nodes and the messages.
 //!
 //! Rounds are the production code, and nodes come from `node.rs`. A message or reply can arrive at any later time or
 //! never, and a limited number of messages are duplicated. A node that restarts with its data is equivalent to delayed
@@ -7,8 +7,9 @@
 //!
 //! Invariants:
 //!
-//! * The validities of two clients never overlap, unless both are readers.
-//! * A new holder gets a higher token than the previous one, and no older hold is confirmed afterwards.
+//! * Two clients never rely on the lock at the same time, unless both are readers.
+//! * Unless both clients are readers, a new holder gets a higher token than the previous one, and no acquire or renewal
+//!   succeeds with a lower token afterwards.
 //! * Optionally: once all messages have arrived and all clients have released, no node has a hold.
 //!
 //! Further searches each disable one rule, and must find a violation.
@@ -27,7 +28,7 @@ use std::rc::Rc;
 /// The length of a tick in milliseconds. It equals the allowance for clock drift with a short `ttl`.
 const TICK: u32 = 2;
 
-/// What a client does next. Renewals and releases need a lock that was granted.
+/// One operation in a client's script. A client renews or releases only after it has been granted the lock.
 #[derive(Clone, Copy, Debug)]
 enum Op {
     /// Acquire with a ttl in ticks, as a new attempt.
@@ -47,13 +48,13 @@ enum Op {
 struct Setup {
     /// The operations of each client, in order. The search tries every possible start time for each.
     scripts: [&'static [Op]; 2],
-    /// Whether each client asks for a share.
+    /// Whether each client acquires the lock in shared mode.
     shares: [bool; 2],
     /// For each client, the indexes of the nodes that its coordinator is configured with.
     reach: [&'static [usize]; 2],
-    /// How far the clock of each client's coordinator is behind.
+    /// For each client, the number of ticks by which its coordinator's wall clock is behind.
     behind: [u64; 2],
-    /// The highest token of each node at the start. Time begins at [`EPOCH`].
+    /// The highest token that each node has stored at the start. A token above [`EPOCH`] is ahead of the clocks.
     highest: &'static [u64],
     /// The tick at which time stops advancing.
     horizon: u32,
@@ -72,11 +73,11 @@ struct Setup {
     delay: u32,
     /// Whether a coordinator may give up waiting for a node at any time.
     times_out: bool,
-    /// Whether clients may disconnect before their reply.
+    /// Whether a client may disconnect while it waits for the reply to an acquire.
     clients_go: bool,
     /// Whether replies arrive without delay.
     prompt: bool,
-    /// Whether the search looks for holds that stay behind after the last message.
+    /// Whether to check that no node has a hold once all clients have finished and all messages have arrived.
     tidy: bool,
     /// The bug to inject, if any. It disables one rule of the protocol.
     fault: Option<Fault>,
@@ -123,7 +124,7 @@ struct Link {
     reply: Option<NodeReply>,
 }
 
-/// A round of a client.
+/// A round that a client has started, with its messages to and from each node.
 #[derive(Clone, Debug)]
 struct Running {
     ttl: u32,
@@ -132,7 +133,7 @@ struct Running {
     told: bool,
 }
 
-/// What a client knows.
+/// A client's rounds so far, and its view of the lock.
 #[derive(Clone, Debug, Default)]
 struct Client {
     rounds: Vec<Rc<Running>>,
@@ -474,8 +475,8 @@ impl World {
         Ok(())
     }
 
-    /// Lets a node that lost its data vote again if its delay has passed. It takes the current time as its highest
-    /// token.
+    /// Lets a node that lost its data vote again, if `Setup::delay` has passed. The node takes the current time as its
+    /// highest token.
     fn restart(&mut self, node: usize) {
         let (now, millis) = (self.now, self.millis());
         let node = &mut self.nodes[node];
@@ -609,7 +610,7 @@ impl World {
                 }
             }
         }
-        // Replies to a round that is over do not matter.
+        // Drop the replies in flight to a finished round, since they can no longer have an effect.
         if self.clients[client].rounds[round].round.is_done() {
             for link in &mut self.running(client, round).links {
                 link.reply = None;
@@ -700,7 +701,7 @@ impl World {
             })
     }
 
-    /// Whether a message can no longer change anything.
+    /// Whether delivering `mail` can no longer have an effect, so that the search can skip it.
     fn is_dead(&self, client: usize, running: &Running, link: usize, mail: Mail) -> bool {
         if self.repeats > 0 {
             return false;
@@ -729,7 +730,7 @@ impl World {
         self.is_symmetric && !is_awaited && !grants(mail.message) && !holds() && !may_be_granted()
     }
 
-    /// The number of messages in flight.
+    /// The number of undelivered messages to nodes, not counting those that can no longer have an effect.
     fn on_their_way(&self) -> usize {
         let mut count = 0;
         for (client, state) in self.clients.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! Tests of how a node handles each message: a property test against a model of the table in `round/mod.rs`, and unit
+//! Tests of how a node handles each message: a property test against a model of the rules in `round/mod.rs`, and unit
 //! tests for special cases.
 
 use super::key::Key;
@@ -35,7 +35,7 @@ struct ModelPromise {
     until: u64,
 }
 
-/// A reference model of a node, following the table in `round/mod.rs`.
+/// A reference model of a node. It follows the section "What a node does" in `round/mod.rs`.
 #[derive(Debug, Default)]
 struct Model {
     holds: BTreeMap<u8, ModelHold>,
@@ -231,7 +231,8 @@ fn play(key: &mut Key, fence: &mut Fence, node: &mut Node, step: &Step, now: Now
     }
 }
 
-/// Builds the node's input for a lock in `state` that has no single-server waiters.
+/// Builds the node's input for a lock in `state`, with no single-server request (such as `LOCK.ACQUIRE`) waiting for
+/// it.
 fn found<'a>(state: &'a LockState<'a>, now: Now) -> Found<'a> {
     Found {
         lock: LOCK,
@@ -467,8 +468,8 @@ fn a_lock_whose_key_went_too_early_is_granted_to_nobody_else() {
     }
     let voted = node.vote(&later(11), &other, token(6), None, &mut fence);
     assert!(matches!(voted, Voted::Granted(..)), "{voted:?}");
-    // `other` now holds the lock, and its key is deleted. Unlike an early expiry, a delete frees the lock at once, so
-    // `first` must get it although the lease of `other` has not run out.
+    // The attempt `other` now holds the lock. Delete its key. Unlike an early expiry, a deletion frees the lock at
+    // once, so the attempt `first` must get the lock although the lease of `other` has not run out.
     node.key_deleted(LOCK, NOW);
     assert!(node.is_idle());
     let voted = node.vote(&later(12), &first, token(7), None, &mut fence);

@@ -1,17 +1,18 @@
 //! A model checker for waiting: explores every order in which clients can queue for a lock, acquire it and release it.
 //!
-//! Rounds, nodes and turns are the production code. Messages are delivered reliably and in order. A waiter retries only
-//! when it is notified, so a missing notification shows up as a waiter that is stuck in a final state.
+//! The model uses the production code for `Round`, `Turn` and the nodes' decisions. Messages are delivered in order,
+//! and are lost only if their client dies. A waiter retries only when it is notified, so a missing notification shows
+//! up as a waiter that is stuck in a final state.
 //!
-//! Time passes only when nothing else can happen. Then the leases and places of dead clients expire.
+//! Time passes only when nothing else can happen. Then the leases and queue entries of dead clients expire.
 //!
-//! Some searches use non-blocking clients, which break ties as a coordinator does and never release.
+//! Some searches use non-blocking clients. These retry after split votes as `Tie` decides, and never release the lock.
 //!
 //! Invariants:
 //!
 //! * Two clients never hold the lock at once, unless both are readers.
-//! * In the end, every waiter that did not die or give up has had the lock, and the nodes keep no state.
-//! * One of the non-blocking clients gets the lock, and no place is left behind.
+//! * In the end, every waiter that did not die or give up has had the lock, and no hold or queue entry remains.
+//! * At least one of the non-blocking clients gets the lock, and no queue entry remains.
 
 use super::node::{Node, Sender};
 use super::search::{Digest, Hashed};
@@ -30,7 +31,8 @@ use std::rc::Rc;
 
 /// The lease, in milliseconds.
 const TTL: u32 = 1_000;
-/// The waiters' `keep_ms`. A node keeps an idle waiter queued for ten times as long, which exceeds `TTL`.
+/// The waiters' `keep_ms`: how long a node keeps a waiter queued after notifying it. A waiter that has not been
+/// notified stays queued for ten times as long, so it outlasts a lease of `TTL`.
 const KEEP: u64 = 300;
 
 /// The limit on a client's rounds. A client that needs more is reported as stuck in a retry loop.
@@ -59,9 +61,9 @@ enum Fault {
     Silence,
     /// Each node orders its queue differently.
     Disorder,
-    /// A client that does not wait gives up after its first round.
+    /// A non-blocking client gives up after its first round.
     AsksOnce,
-    /// A non-blocking client ignores the nodes that are slower than the majority.
+    /// After a round without a vote, a non-blocking client gives up without waiting for the outstanding replies.
     Hasty,
 }
 
@@ -243,7 +245,7 @@ impl World {
         MonotonicMillis(self.now.into()).as_micros()
     }
 
-    /// The possible next events. Pauses end and time passes only when no other event is possible.
+    /// Returns the possible next events. `Retry` and `TimePasses` are offered only when no other event is possible.
     fn next_events(&self, setup: &Setup) -> Vec<Event> {
         let mut events = self.events(setup);
         if events.is_empty() && setup.are_tries {
