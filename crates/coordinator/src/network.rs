@@ -17,7 +17,7 @@ pub(super) struct Network {
 
 impl Network {
     /// Creates a coordinator and its links. The coordinator inherits state from `former`, the network of the previous
-    /// settings. Returns `None` if no nodes are configured.
+    /// settings. Returns `None` if the list of nodes is empty or invalid.
     pub(super) fn new(
         settings: &Settings,
         host: &Rc<dyn Host>,
@@ -91,7 +91,7 @@ impl Network {
         self.exchange(now);
     }
 
-    /// Reads from a descriptor that is ready. False when it belongs to none of these connections.
+    /// Handles a readable or writable descriptor. Returns false if none of this network's links owns it.
     pub(super) fn ready(&mut self, fd: RawFd, now: MonotonicMicros) -> bool {
         let mut links = self.links.iter_mut();
         let Some(link) = links.find(|link| link.owns(fd)) else {

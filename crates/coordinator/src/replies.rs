@@ -44,8 +44,8 @@ fn token_reply(token: Token) -> Reply {
     Reply::unsigned(token.get())
 }
 
-/// Builds the reply to `LOCK.QINFO`: the majority's view of the lock, then each node's. `ttl` has the meaning of
-/// `PTTL`.
+/// Builds the reply to `LOCK.QINFO`: the majority's view of the lock, then each node's. The `ttl` field is in
+/// milliseconds, with the same negative values as `PTTL`.
 fn describe(nodes: &[NodeInfo], faults: &[Option<String>], quorum: Nodes) -> Reply {
     let (state, held) = match state(nodes, quorum) {
         State::Held(lock) => ("held", Some(lock)),

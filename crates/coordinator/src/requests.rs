@@ -73,8 +73,8 @@ pub(super) fn command_of(job: &Job, message: Message, waiter: Option<&Waiter>) -
     command
 }
 
-/// Builds the command that removes a waiter from a node's queue: an `UNVOTE` with a placeholder attempt, which asks the
-/// node to keep the waiter's place for 0 ms.
+/// Builds the command that removes a waiter from a node's queue. It is an `UNVOTE` whose `PLACE` option tells the node
+/// to keep the waiter for 0 ms. Its attempt id is a placeholder, so it undoes no vote.
 pub(super) fn leave_command(key: &[u8], place: &Place) -> Cmd {
     let mut command = cmd("LOCK.NODE");
     command.arg("UNVOTE").arg(key).arg("*");
@@ -110,8 +110,8 @@ fn with_token(command: &mut Cmd, token: Option<Token>) {
     }
 }
 
-/// Parses the reply to a message. If a renewal's reply says that the hold is shared, adds its attempt to
-/// `job.found_shares`.
+/// Parses the reply to a message. If a renewal's reply says that the hold is shared, records the hold's attempt id in
+/// `job.found_shares`, so that a `RELOCK` restores the hold as shared.
 pub(super) fn reply_to(job: &Job, message: Message, sent: Sent) -> NodeReply {
     let value = match sent {
         Sent::Replied(value) => value,
@@ -163,7 +163,8 @@ fn number(value: &Value) -> Option<u64> {
     }
 }
 
-/// Whether an error concerns the request itself, such as its ttl or key, so that a retry would fail too.
+/// Whether an error is a generic `ERR`, a `WRONGTYPE`, or an ACL denial of the key. These usually concern the request
+/// itself, such as its ttl or key, so a retry would fail too.
 pub(super) fn rejects_request(error: &str) -> bool {
     error.starts_with("ERR ") || error.starts_with("WRONGTYPE ") || denies_key(error)
 }

@@ -5,7 +5,7 @@
 //!
 //! A client trusts such a message like a reply, so it must not be sent before the grant is in the append-only file
 //! (AOF). The server delays replies until then, but a message could leave sooner, over the cluster bus or with the
-//! pending output of a slow subscriber. So the module holds the messages back itself.
+//! pending output of a slow subscriber. So if the AOF is enabled, the module holds the messages back itself.
 
 use crate::fence::Token;
 use crate::keyspace::Keyspace;
@@ -22,8 +22,9 @@ pub(crate) const CHANNEL_SUFFIX: &[u8] = b"+grant";
 /// A grant is delivered by Pub/Sub message only if the requested TTL is at most this many times the keep time (the
 /// argument of `QUEUE`). Otherwise the client must retry its request to get the grant.
 ///
-/// A message must grant the whole TTL, since a client whose work blocks its event loop cannot renew in time. If the
-/// waiter's host has died, the lock stays unused for that whole TTL, and this constant bounds the loss.
+/// A message must grant the whole TTL, because a client whose work blocks its event loop could not renew a shorter
+/// lease in time. So if the waiter's host has died, the lock stays unused for the whole TTL. This constant limits that
+/// time.
 pub(crate) const MAX_TTL_PER_KEEP: u64 = 3;
 
 /// How long the timer waits, in microseconds, before it tries to publish messages that were held back for the AOF.

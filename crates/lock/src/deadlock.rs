@@ -8,7 +8,7 @@
 //! within one database and one ACL user. Other applications can therefore reuse owner names, and errors never reveal
 //! their keys.
 //!
-//! There are no false positives, but some deadlocks are missed:
+//! There are no false positives, but some deadlocks are missed. For example:
 //!
 //! - A `LIMIT` request needs any one of several holders to release, so the search does not follow it.
 //! - A cycle that is closed by a grant, instead of a request, triggers no search.
@@ -64,7 +64,8 @@ struct Step {
     after: Option<usize>,
 }
 
-/// Describes the cycle that a request for `locks` would close; `None` when there is none.
+/// Describes the cycle that a request for `locks` would close. Returns `None` if the search finds no cycle within
+/// `max_steps` steps.
 pub(super) fn cycle<C: Client>(
     table: &WaitTable<C>,
     undelivered: &[Undelivered],

@@ -1,7 +1,8 @@
 //! Replies to blocked clients, and tracking of grants until they are delivered.
 //!
-//! A connection can close between the grant and the reply. The engine then undoes the grant, and the lock goes to the
-//! next waiter.
+//! A connection can close between the grant and the reply. The engine then undoes the grant, so that the next waiter
+//! can get the lock. A grant to a `QUEUE` request is kept for a while instead, since its client may reconnect and
+//! retry.
 
 use super::fence::Token;
 use super::name::{LockName, Locks};

@@ -8,7 +8,7 @@
 //! * `lookup.rs`: resolving host names and reading TLS files.
 //! * `login.rs`: the handshake.
 //! * `open.rs`: requests and replies on an open connection.
-//! * `peers.rs`: allows only one connection per address.
+//! * `peers.rs`: allows only one connection per address, unless TLS is used.
 
 mod aliases;
 mod connect;
@@ -34,7 +34,8 @@ use std::mem;
 use std::os::fd::RawFd;
 use std::rc::Rc;
 
-/// The minimum and maximum reconnect backoff, in microseconds. It doubles with each failure.
+/// The minimum and maximum reconnect backoff, in microseconds. The first reconnect is immediate, and further failures
+/// double the backoff. A reply to a request resets it, and so does a timeout while connecting.
 const RETRY_AFTER: (u64, u64) = (50_000, 1_000_000);
 
 const TIMED_OUT: &str = "timed out";
@@ -44,7 +45,7 @@ const TIMED_OUT: &str = "timed out";
 pub(super) enum Sent {
     /// The node sent a reply other than an error.
     Replied(Value),
-    /// The request had no effect: the node was unreachable, or replied with an error.
+    /// The request could not be sent, or the node replied with an error.
     Failed(String),
     /// The node may or may not have executed the request.
     Unknown(String),
@@ -107,7 +108,7 @@ pub(super) struct Link<T> {
     /// A running DNS lookup that checks whether the host name still resolves to the connected address.
     name_check: Option<Lookup>,
     next_name_check: MonotonicMicros,
-    /// The pending log line about a changed address.
+    /// A log line saying that the node's host name now resolves to another address. `take_move` collects it.
     moved: Option<String>,
 }
 
@@ -188,7 +189,9 @@ impl<T: Copy> Link<T> {
         mem::take(&mut self.messages)
     }
 
-    /// Queues a request for the next [`flush`](Self::flush).
+    /// Queues a request for the next [`flush`](Self::flush). The request fails at once if the reconnect backoff
+    /// outlasts its deadline. It is reported as overdue at once if other requests have become overdue during the
+    /// current connection attempt.
     pub(super) fn send(&mut self, request: Outbound<T>, now: MonotonicMicros) {
         let due = match &self.state {
             State::Open(open) => open.login_due().unwrap_or(now).max(self.time_out(now)),
@@ -269,7 +272,8 @@ impl<T: Copy> Link<T> {
             self.give_up(&request, &reason);
         }
         match &mut self.state {
-            // The lookup thread cannot be cancelled, so later requests wait for the same lookup.
+            // The lookup thread cannot be cancelled, so fail the queued requests but stay in `Resolving`. Later
+            // requests wait for the same lookup.
             State::Resolving(_, until) if *until <= now => {
                 *until = MonotonicMicros(now.0.saturating_add(self.login.timeout));
                 self.fail_waiting("DNS lookup timed out", now);
@@ -365,9 +369,8 @@ impl<T: Copy> Link<T> {
                 Some(Expected::Late(tag, due)) => {
                     self.retry_after = 0;
                     let sent = match Sent::of(value) {
-                        // The node rejected the name of an overdue command. A command that is not overdue would be
-                        // resent under its other name (see `aliases.rs`), but this one would then arrive after newer
-                        // requests. So report a timeout instead.
+                        // The node rejected the name of an overdue command. Do not resend it under its other name (see
+                        // `aliases.rs`), because it could arrive after newer requests. Report a timeout instead.
                         Sent::Failed(error) if rejects_name(&error) => {
                             Sent::Unknown(TIMED_OUT.to_owned())
                         }
@@ -390,7 +393,8 @@ impl<T: Copy> Link<T> {
         }
     }
 
-    /// Reports the reply to a request, or queues the request again if the node has rejected the name of its command.
+    /// Reports the reply to a request, unless the node has rejected the command's name and its other name (see
+    /// `aliases.rs`) is still untried. In that case, queues the request again.
     fn replied(&mut self, mut request: Unanswered<T>, mut sent: Sent) {
         if let (Sent::Failed(error), State::Open(open)) = (&sent, &mut self.state)
             && rejects_name(error)

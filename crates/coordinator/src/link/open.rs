@@ -15,10 +15,11 @@ use std::io::{self, ErrorKind, Read, Write};
 /// pile up.
 const STALLED_AFTER: u64 = 10_000_000;
 
-/// The maximum number of bytes read per event loop iteration, so that a flood from one node cannot stall the server.
+/// The maximum number of bytes read per call of `Link::ready`, so that a flood from one node cannot stall the server.
 const READ_AT_ONCE: usize = 1 << 17;
 
-/// The maximum size of a reply, in bytes. The reply to `LOCK.INFO` is at most a tenth of that.
+/// The connection is closed if an incomplete reply grows beyond this many bytes. That leaves ample room for the reply
+/// to `LOCK.INFO`, which lists up to 100 owners.
 const MAX_REPLY_BYTES: usize = 1 << 20;
 
 /// A request that awaits its reply.
@@ -73,7 +74,7 @@ pub(super) struct Open<T> {
     pub(super) uses_aliases: bool,
     /// Whether the node has confirmed `SUBSCRIBE`.
     pub(super) is_subscribed: bool,
-    /// Whether to discard the next reply, which belongs to the optional `AUTH`.
+    /// Whether to discard the next reply, because it belongs to the handshake's `AUTH`, whose failure is ignored.
     pub(super) skips_reply: bool,
     parser: Parser,
     /// The output buffer. Bytes before `written` have been sent.
@@ -87,7 +88,7 @@ pub(super) struct Open<T> {
     through_last_vote: usize,
     /// Whether the socket has been read empty since the last readiness event.
     is_drained: bool,
-    /// The remaining read budget of this event loop iteration, in bytes.
+    /// How many more bytes may be read in the current call of `Link::ready`.
     left: usize,
     /// The bytes read so far of an incomplete reply.
     unfinished: usize,

@@ -1,4 +1,5 @@
-//! Keeps a node from voting twice when two entries of `quorum.nodes` resolve to the same address.
+//! Keeps a node from voting twice when two entries of `quorum.nodes` resolve to the same address. TLS connections are
+//! not checked, because a proxy on one address can route to several nodes.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -7,7 +8,7 @@ use std::rc::{Rc, Weak};
 /// A link's reservation of a socket address. Dropping it frees the address for other links.
 pub(super) type Peer = Rc<SocketAddr>;
 
-/// The socket addresses that one coordinator's links are connected or connecting to.
+/// The socket addresses that one coordinator's plain TCP links are connected or connecting to.
 #[derive(Default)]
 pub(super) struct Peers(RefCell<Vec<Weak<SocketAddr>>>);
 

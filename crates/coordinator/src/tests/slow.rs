@@ -313,9 +313,9 @@ fn a_minority_delays_split_votes_by_one_timeout_at_most() {
     assert_eq!(play.ask(one_round()), ("no", 30));
 }
 
-/// The lock is on the fast node 0 and the slow node 2. Node 1 has lost it, and refuses at once because it has nothing
-/// to write. So a majority (nodes 0 and 1) replies quickly, but with only one confirmation. Each request must keep
-/// waiting for node 2, and then succeed.
+/// Nodes 1 and 2 have slow disks, and the lock is on nodes 0 and 2. Node 1 has lost the lock, and refuses at once
+/// because it has nothing to write. So a majority (nodes 0 and 1) replies quickly, but with only one confirmation. Each
+/// request must keep waiting for node 2, and then succeed.
 #[test]
 fn a_lock_on_a_bare_majority_outlasts_a_slow_majority() {
     let mut play = Play::new([Yes(0), Disk(500), Disk(500)]);

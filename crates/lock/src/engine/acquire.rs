@@ -128,8 +128,8 @@ impl<C: Client> Engine<C> {
     /// must have confirmed that they still follow this primary.
     ///
     /// While grants are paused (the quiet time), the replica check applies only to a re-entry with `TOKEN`, which would
-    /// extend its lease at once. No other request is granted during the pause, so those may join the queue without the
-    /// check.
+    /// extend its lease at once. Other requests are not granted during the pause, so they may join the queue without
+    /// the check.
     fn check_request(&self, request: &Request<'_>, now: Now) -> Result<(), Refusal> {
         self.check_ttl(request.asked.ttl)?;
         if request.held_by.is_some() || self.quiet.left_without_doubt(now) == 0 {

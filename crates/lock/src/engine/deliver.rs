@@ -193,8 +193,8 @@ impl<C: Client> Engine<C> {
     }
 }
 
-/// Rejects a waiter. A blocked client gets the error as its reply. Any other client is prompted over Pub/Sub to retry,
-/// and so learns of the error, unless its user has lost its ACL permissions.
+/// Rejects a waiter. A blocked client gets the error as its reply. Any other client is prompted to retry, provided that
+/// it has a `NOTIFY` channel and `refusal` is not `NotPermitted`.
 pub(super) fn refuse<C: Client>(keys: &mut impl Keyspace, waiter: Waiter<C>, refusal: Refusal) {
     // `notify` publishes on behalf of the waiter's ACL user, so skip it if that user has lost its permissions.
     if refusal != Refusal::NotPermitted {

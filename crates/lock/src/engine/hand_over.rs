@@ -91,9 +91,9 @@ impl<C: Client> Engine<C> {
     /// Whether the lock has a first waiter that may be offered the lock now. Removes waiters from the front of the
     /// queue if they have expired or fail `check_waiter`.
     ///
-    /// Returns false if the first waiter's client has yet to reconnect, or if the step budget has run out, in which
-    /// case a recheck is scheduled. Also returns false while grants are paused (the quiet time). That needs no recheck,
-    /// since all queues are rechecked when the quiet time ends.
+    /// Returns false if the first waiter's client has yet to reconnect. If the work budget `self.steps` has run out,
+    /// schedules a recheck and returns false. Also returns false while grants are paused (the quiet time). That needs
+    /// no recheck, since all queues are rechecked when the quiet time ends.
     fn has_permitted_head(&mut self, keys: &mut impl Keyspace, name: &LockName, now: Now) -> bool {
         if self.quiet.left(now) > 0 {
             return false;
@@ -236,8 +236,8 @@ impl<C: Client> Engine<C> {
     /// Stores the grant, and replies to or notifies the new holder.
     fn hand_over(&mut self, keys: &mut impl Keyspace, hand_over: HandOver<C>, now: Now) {
         let token = hand_over.token;
-        // Charge the work budget `self.steps` one step for each lock and each granted request. Subtract 2 because
-        // `has_permitted_head` has already charged for the first lock and the first request.
+        // Charge the work budget `self.steps` one step for each additional lock and each additional request. The step
+        // that `has_permitted_head` charged covers the first lock and the first request.
         let more = hand_over.locks.len() + hand_over.granted.len() - 2;
         self.steps = self.steps.saturating_sub(more);
         let monotonic = now.monotonic.as_millis();

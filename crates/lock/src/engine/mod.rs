@@ -72,18 +72,18 @@ pub struct Engine<C: Client> {
     users: Users,
     /// The results of recent requests, so that a retry does not take effect twice.
     pub replays: Replays,
-    /// Grant messages for `QUEUE` waiters, held back until the AOF is written. Otherwise a crash could lose a grant that
-    /// its client already relies on.
+    /// Grant messages for `QUEUE` waiters, held back until the AOF is written. Otherwise a crash could lose a grant
+    /// that its client already relies on.
     pub announcements: Announcements,
     /// Grants to `QUEUE` waiters whose clients have not yet retried to collect them. Until then, such a grant can have
-    /// a provisional lease. The retry uses this table to switch to the requested TTL, or to get its queue position back
-    /// if the lease has already expired.
+    /// a [provisional lease](crate::unclaimed). The retry uses this table to switch to the requested TTL, or to get its
+    /// queue position back if the lease has already expired.
     unclaimed: Unclaimed,
     /// Grants to blocked clients whose replies the server has not sent yet. If a client disconnects first, and no retry
     /// has received the grant, it moves to `undelivered`.
     in_flight: InFlight,
-    /// Grants that reached no client. The timer or the next command on the lock undoes them, so that the lock does not
-    /// stay unused for a whole lease.
+    /// Grants that reached no client. `return_undelivered` releases them, so that the lock does not stay unused for a
+    /// whole lease. For a `QUEUE` request, it leaves the client time to retry instead.
     undelivered: Vec<Undelivered>,
     /// How many more steps of work the current batch may do. Each batch starts with [`SLICE`] steps.
     steps: usize,
@@ -134,7 +134,7 @@ impl<C: Client> Engine<C> {
         if !self.undelivered.is_empty() {
             self.return_undelivered(keys, Some(lock), now);
         }
-        // No waiter can be granted while the lock is held exclusively.
+        // Skip the queue lookup if the lock is held exclusively, since it cannot be handed over then.
         if !self.waits.is_empty()
             && !keys.is_exclusive(lock)
             && let Some(name) = self.waits.name(lock)

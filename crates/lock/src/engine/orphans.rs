@@ -1,4 +1,5 @@
-//! Handles [`QUEUE` waiters whose connection has closed](crate::queue::Orphans).
+//! Handles [`QUEUE` waiters whose connection has closed](crate::queue::Orphans), called orphans. Only a waiter that has
+//! opted in to [grant messages](crate::announcements) can become an orphan.
 
 use super::deliver::notify;
 use super::{Caller, Engine, SLICE};
@@ -9,8 +10,9 @@ use crate::rules::Acquire;
 use crate::time::{MonotonicMillis, Now};
 
 impl<C: Client> Engine<C> {
-    /// If this request retries a `QUEUE` waiter whose connection has closed, attaches that waiter to the caller's
-    /// connection. Also schedules a recheck then, since the lock may have become free meanwhile.
+    /// If this request retries an [orphaned](crate::queue::Orphans) `QUEUE` waiter, whose connection has closed,
+    /// attaches that waiter to the caller's connection. Also schedules a recheck then, since the lock may have become
+    /// free meanwhile.
     #[cold]
     pub(super) fn adopt(
         &mut self,

@@ -4,8 +4,8 @@
 //! released the lock and granted it to another owner, without replicating either write. So re-entries and retries are
 //! held back like new grants, unless they prove their hold with `TOKEN`.
 //!
-//! A stale record expires before the quiet time ends. If the record still exists then, the held-back requests skip the
-//! queue, because the other waiters are waiting for this owner.
+//! A stale record expires before the quiet time ends. So if the record still exists then, its owner really holds the
+//! lock. That owner's held-back requests skip the queue, because the other waiters are waiting for it to release.
 
 use super::Engine;
 use super::deliver::{notify, refuse};
@@ -103,8 +103,9 @@ impl<C: Client> Engine<C> {
         true
     }
 
-    /// Grants or refuses one re-entry or retry that was queued while grants were paused. If its owner no longer holds
-    /// the lock, the request stays queued as an ordinary waiter.
+    /// Grants or refuses one re-entry or retry that was queued while grants were paused. A client that is not blocked
+    /// is prompted to retry instead. If the owner no longer holds the lock, the request stays queued as an ordinary
+    /// waiter.
     fn resume(&mut self, keys: &mut impl Keyspace, ticket: Ticket, name: &LockName, now: Now) {
         let (lock, monotonic) = (name.as_lock(), now.monotonic.as_millis());
         let Some(waiter) = self.waits.waiter(ticket) else {

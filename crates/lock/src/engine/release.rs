@@ -64,8 +64,9 @@ impl<C: Client> Engine<C> {
         let done = match decision {
             Released::Ended(ended, remainder) => {
                 self.stats.releases += 1;
-                // Remember the release only if a duplicate request could be recognised later. A duplicate of this
-                // release is recognised by its token, and a duplicate of the acquire by its request id.
+                // If this was the owner's last hold, remember that its token has ended, but only if a duplicate request
+                // could be recognised later. A duplicate of this release is recognised by its token, and a duplicate of
+                // the acquire by its request id.
                 let may_return = token.is_some() || state.may_have_request();
                 if let Some(ended) = ended.filter(|_| may_return && remainder.is_last()) {
                     self.replays.note_ended(lock, owner, ended, monotonic);
@@ -83,8 +84,8 @@ impl<C: Client> Engine<C> {
                 Done::Yes
             }
             missed => {
-                // The owner does not hold the lock. Report success anyway if this request repeats an earlier,
-                // successful release of the same token.
+                // No hold matches the owner and token. Report success anyway if this request has no `REQID`, and
+                // repeats a successful release of the same token.
                 let is_done = token
                     .filter(|_| request.is_none())
                     .is_some_and(|token| self.replays.was_released_without_id(lock, owner, token));
@@ -108,15 +109,17 @@ impl<C: Client> Engine<C> {
         Ok(done)
     }
 
-    /// Called after a failed release or renewal. Increments `lost_leases` if the request named a token, unless the
-    /// owner is known to have released that token itself.
+    /// Called after a failed release or renewal. Increments `lost_leases` if the request named a token, unless that
+    /// token is known to have been released. An earlier release with both `TOKEN` and `REQID` still counts as a loss,
+    /// because an operator's forced release has that form.
     pub(super) fn count_loss(&mut self, lock: Lock<'_>, owner: Owner<'_>, token: Option<Token>) {
         let is_lost =
             token.is_some_and(|token| !self.replays.was_released_without_id(lock, owner, token));
         self.stats.lost_leases += u64::from(is_lost);
     }
 
-    /// Applies a release: stores `remainder`, and offers the lock to its waiters if this was the owner's last hold.
+    /// Applies a release: stores what is left of the lock (`remainder`), and offers the lock to its waiters if this was
+    /// the owner's last hold.
     pub fn end_hold(
         &mut self,
         keys: &mut impl Keyspace,

@@ -81,7 +81,8 @@ pub struct Request<'a> {
 }
 
 impl Request<'_> {
-    /// Whether the request fails immediately, instead of waiting, if the lock is busy.
+    /// Whether the request fails immediately, without touching the queue, if the lock is busy. False for `QUEUE 0`,
+    /// which still has to leave the queue.
     pub(super) fn is_over(&self, caller: &impl Caller) -> bool {
         match self.wait {
             _ if self.held_by.is_some() => true,
@@ -96,7 +97,8 @@ impl Request<'_> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Granted(Token),
-    /// The lock is held, or other requests are ahead in its queue.
+    /// The request was neither granted nor queued. The lock is held, other requests are ahead in its queue, `TOKEN`
+    /// matched no hold, or the request withdrew with `QUEUE 0`.
     Busy,
     /// The request has a place in the queue.
     Queued,

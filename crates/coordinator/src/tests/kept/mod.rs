@@ -1,7 +1,7 @@
 //! Tests that holders keep their locks and waiters are served, in a simulation of whole coordinators and nodes.
 //!
 //! A lock that is being renewed must never be lost, provided that a majority replies in time and that nodes are
-//! restarted one at a time, with the pauses that the runbook prescribes.
+//! restarted one at a time, with the pauses that `docs/quorum-operations.md` prescribes.
 //!
 //! * `outage.rs`: free locks are granted after a node returns.
 //! * `server.rs`: a node with its event loop and its disk.
@@ -165,8 +165,8 @@ fn waiters_ask_less_often_as_the_nodes_get_slower_and_keep_their_places() -> Ver
 /// Checks that a waiter gets a released lock promptly even if all notifications are lost.
 ///
 /// The first client acquires the lock while node 2 is down. Node 2 returns, and a second client waits. Its periodic
-/// retries find the lock free only on node 2, so they undo their votes at once and cannot acquire it. After the
-/// release, one such retry finds the lock free on a majority, and a normal round must follow immediately.
+/// retries find the lock free only on node 2, so they send `UNVOTE` right behind `VOTE`, and cannot acquire the lock.
+/// After the release, one such retry finds the lock free on a majority, and a normal round must follow immediately.
 #[test]
 fn a_waiter_that_is_never_called_gets_a_lock_that_was_on_a_bare_majority() -> Verdict {
     let mut world = World::new(3, 30_000, 0);
@@ -186,7 +186,8 @@ fn a_waiter_that_is_never_called_gets_a_lock_that_was_on_a_bare_majority() -> Ve
 /// Checks that a waiter needs only one round to get a released lock if node 0 is near and the other two are distant.
 ///
 /// Node 0 notifies the waiter long before the others, so the waiter retries while the lock seems free on only a
-/// minority. That retry must keep its votes, because the release reaches the distant nodes ahead of it.
+/// minority. That retry must not undo its votes: it can succeed, because the release reaches the distant nodes before
+/// the retry does.
 #[test]
 fn a_hand_over_at_a_distance_takes_one_round() -> Verdict {
     let mut world = World::new(3, 30_000, 0);

@@ -138,7 +138,7 @@ impl World {
         servers.map(|server| server.node.waiters()).collect()
     }
 
-    /// The number of `UNVOTE`s that each node has executed.
+    /// The number of `UNVOTE`s that each node has executed, not counting those that only remove a waiter from a queue.
     pub(super) fn unvotes(&self) -> Vec<usize> {
         self.servers.iter().map(|server| server.unvotes).collect()
     }
@@ -268,7 +268,7 @@ impl World {
     fn ask(&mut self, client: usize, task: Task) {
         let Client { key, is_shared, .. } = &self.clients[client];
         // Give each client of a key an owner name with a different first byte, which is how simulated nodes tell owners
-        // apart. Pad it to the length of the names that the client packages generate.
+        // apart. Pad the name to a realistic length, because a node reads a limited number of bytes per iteration.
         let rank = self.clients[..client]
             .iter()
             .filter(|other| other.key == *key);
