@@ -36,7 +36,7 @@ pub(crate) struct Locks {
     pub(crate) quiet: QuietTimes,
     /// This server's state as a quorum node.
     pub(crate) node: Node,
-    /// Whether expired records of quorum votes are left for the timer to free.
+    /// Whether `node` may still have records of expired quorum leases, which the timer must free.
     pub(crate) has_expired_promises: bool,
     pub(crate) deprecated: Deprecated,
     pub(crate) guardable: Guardable,

@@ -1,7 +1,7 @@
 //! A marker file that tells the server, at its next start, that its append-only file (AOF) may lack locks.
 //!
-//! It is a separate file because module data in an RDB would keep a server without the module from loading it. It is
-//! stored next to the AOF, so that a copy of that folder includes it.
+//! The marker is a separate file, because a server without the module cannot load an RDB that contains module data. It
+//! is stored in the AOF's folder, so that a copy of the folder includes the marker.
 
 use module_api::Context;
 use std::fs::{self, File};

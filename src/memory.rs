@@ -1,10 +1,10 @@
 //! Decides whether to refuse a request when memory is full.
 //!
-//! The server never aborts a transaction or script halfway: it refuses a transaction as a whole, and a script only
-//! before its first write. That relies on the `deny-oom` flag, which `LOCK.ACQUIRE`, `LOCK.RACQUIRE` and `LOCK.GUARD`
-//! lack, so they must give the same guarantee themselves. The module API does not reveal where a script begins or what
-//! a transaction contains, so a command filter tracks that while memory is full. Anything that the filter has not seen
-//! is allowed, since losing data is worse than exceeding the limit.
+//! The server does not abort a transaction or script halfway for lack of memory. It refuses a transaction as a whole,
+//! and a script only before its first write. `LOCK.ACQUIRE`, `LOCK.RACQUIRE` and `LOCK.GUARD` lack the `deny-oom` flag
+//! that the server uses for this, so they must give the same guarantee themselves. The module API does not reveal where
+//! a script begins or what a transaction contains, so a command filter tracks both while memory is full. When in doubt,
+//! the module allows the request, since losing data is worse than exceeding the limit.
 
 use crate::error::Error;
 use crate::guardable::Guardable;
@@ -13,9 +13,9 @@ use foldhash::HashMap;
 use module_api::{Context, Filter, Incoming, Memory, Module, info_numbers};
 use std::marker::PhantomData;
 
-/// Commands that write no application data. When memory is full, the `LOCK.GUARD` commands of a transaction are refused
-/// only if all its other commands are in this list, because the transaction would otherwise be half applied. Releases
-/// are not listed: the release would succeed, and without its lock the client could not retry the refused write.
+/// Commands that may still run in a transaction whose `LOCK.GUARD` commands are refused for lack of memory. If a
+/// transaction has any other unguarded command, its guards are not refused, because it would then be half applied.
+/// `LOCK.RELEASE` is not listed, because the client needs to keep its lock in order to retry the refused write.
 const HARMLESS: [&[u8]; 3] = [b"EXEC", b"LOCK.RENEW", b"LOCK.MRENEW"];
 
 /// The maximum number of tracked transactions. A limit is needed because disconnected clients leave their entries
@@ -111,9 +111,10 @@ impl<M: Module> FullServer<M> {
             }
             return Ok(Memory::Ignored);
         }
-        // A script must not be aborted after its first write, so check it only if memory is full and it has not written
-        // yet. Skip the check even if memory is not full now: the script may have started on a full server and freed
-        // memory by writing, and must then be allowed to finish.
+        // A command that a client sent directly gets the server's memory check. Inside a script, ask for the check only
+        // if memory is full and the script has not written yet, since a script must not be aborted after its first
+        // write. If memory is not full, the script may have started on a full server and freed memory by writing, so it
+        // must be allowed to finish.
         let is_checked =
             !ctx.is_in_script() || self.is_full(ctx, key) && !self.may_have_written(ctx);
         Ok(if is_checked {
@@ -139,7 +140,8 @@ impl<M: Module> FullServer<M> {
     }
 }
 
-/// Reads the server's write counter. A snapshot resets it, so the number of snapshots is included.
+/// Returns the number of writes since the last snapshot, and the number of snapshots. A snapshot resets the write
+/// count, so that count alone cannot show whether anything was written.
 fn count_changes() -> [u64; 2] {
     info_numbers(
         c"persistence",

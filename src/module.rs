@@ -108,8 +108,8 @@ impl Module for Locks {
                 self.on_loading(ctx, begins_aof);
                 self.engine.waits.mark_all();
             }
-            // `demote` rejects all waiters with an `UNBLOCKED` error. The server uses the same error code when it
-            // unblocks clients on a demotion.
+            // `demote` rejects the blocked waiters with `UNBLOCKED`, the error code that the server sends to its own
+            // blocked clients on a demotion. The timer removes the remaining waiters.
             Event::BecameReplica => {
                 self.keep_proof(ctx);
                 self.engine.demote();
@@ -124,8 +124,9 @@ impl Module for Locks {
                 orphans.connection_closed(ClientId(id), monotonic_clock().as_millis());
             }
             Event::Cron => self.on_cron(ctx),
-            // The server writes the AOF before it sleeps, and runs timers afterwards. So all grants so far will be
-            // stored by the time the timer publishes their Pub/Sub messages.
+            // A grant's Pub/Sub message must wait until the grant is in the AOF. The server writes the AOF before it
+            // sleeps, and the timer that publishes the messages runs afterwards. So the grants made so far can be
+            // marked as stored now.
             Event::BeforeSleep => {
                 self.engine.announcements.mark_stored();
                 return false;
@@ -185,8 +186,8 @@ impl Module for Locks {
     }
 }
 
-/// The time budget for the work of one timer run, in microseconds. The work is done in small batches, and no new batch
-/// starts once the budget is used up.
+/// The time budget for one call of `run_engine` or `forget_expired_promises`, in microseconds. The work is done in
+/// small batches, and no new batch starts once the budget is used up.
 const TIME_BUDGET_US: u64 = 1_000;
 
 /// The maximum number of Pub/Sub notifications sent to quorum coordinators in one batch, chosen to take at most a
@@ -195,7 +196,7 @@ const NOTIFICATIONS_AT_ONCE: usize = 1_000;
 
 impl Locks {
     /// Runs the engine's due work in bounded batches, until it is done or `TIME_BUDGET_US` is used up. Returns false if
-    /// the server refuses writes.
+    /// some work, such as granting a lock to a waiter, must wait because writes are not possible now.
     ///
     /// One batch per call would not be enough: the timer fires less often on a busy server, and renewals would be late.
     fn run_engine(&mut self, ctx: Context<'_>, mut now: Now) -> bool {
@@ -230,7 +231,8 @@ impl Locks {
         }
     }
 
-    /// Frees the records of expired quorum votes, for up to a millisecond. The timer continues with the rest.
+    /// Frees this node's records of expired quorum leases. Stops once `TIME_BUDGET_US` is used up, and leaves the rest
+    /// to the timer.
     fn forget_expired_promises(&mut self, now: Now) {
         let end = now.monotonic.0.saturating_add(TIME_BUDGET_US);
         loop {
@@ -296,8 +298,8 @@ impl Locks {
     /// get the lock now. A deletion is also reported to the quorum node's state. Returns whether the timer has new
     /// work.
     ///
-    /// The key must not be opened here. If it was just given a past expiry, Redis 7.0 would delete it, and replicate
-    /// the deletion before the command that caused it.
+    /// The key must not be opened here. If a command has just set its expiry to a time in the past, Redis 7.0 would
+    /// delete the key on opening it, and replicate the deletion before the command that caused it.
     fn schedule_recheck(&mut self, ctx: Context<'_>, key: Str<'_>, change: Change) -> bool {
         let lock = Lock {
             db: ctx.db(),
@@ -316,8 +318,8 @@ impl Locks {
     }
 
     /// Notifies quorum coordinators, over Pub/Sub, that one of their waiting requests may now get its lock. Each
-    /// message names the request's queue position and the key. At most `NOTIFICATIONS_AT_ONCE` are sent, and the timer
-    /// sends the rest.
+    /// message has the request's arrival time, which identifies it, and the key. At most `NOTIFICATIONS_AT_ONCE` are
+    /// sent, and the timer sends the rest.
     pub(crate) fn publish_notifications(&mut self, ctx: Context<'_>) {
         for call in self.node.take_notifications(NOTIFICATIONS_AT_ONCE) {
             let since = call.place.since.get().to_string();

@@ -1,4 +1,5 @@
-//! Explains, for `LOCK.DOCTOR`, why the server currently refuses or delays every acquire.
+//! Explains, for `LOCK.DOCTOR`, why the server currently refuses or delays writes, and so cannot grant locks. Pauses
+//! after a restart or failover are reported by `quiet/report.rs`.
 
 use crate::keys::{is_out_of_memory, write_error};
 use crate::locks::Locks;

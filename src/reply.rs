@@ -8,7 +8,7 @@ use module_api::Reply;
 /// The reply to a `QUEUE` request that is still waiting.
 pub(crate) const QUEUED: Reply = Reply::Integer(0);
 
-/// The reply to a release or renewal: 1 on success, 0 if the lock has a different holder, and -1 if it is not held.
+/// The reply to a release or renewal: 1 on success, 0 if the owner or token does not match, and -1 if the lock is free.
 pub(crate) fn done(done: Done) -> Reply {
     Reply::Integer((done as i8).into())
 }

@@ -1,7 +1,9 @@
-//! A file that stores an upper bound on all tokens that this node has voted for.
+//! A file that stores an upper bound on the fencing tokens that this quorum node has voted for. It is updated only
+//! while the AOF is synced on every write.
 //!
-//! A vote's token comes from a coordinator's clock, which may be ahead of this node's. The AOF loses the token when the
-//! lock is released, so a node that votes right after a restart could, without this file, vote with a lower token.
+//! A vote's token comes from a coordinator's clock, which may be ahead of this node's. Once the lock is released, a
+//! restart no longer recovers its token from the AOF. Without this file, a restarted node could therefore vote for a
+//! lower token than before.
 
 use crate::marker::write_synced;
 use module_api::Context;

@@ -13,7 +13,8 @@ pub(super) fn slot_of(key: &[u8]) -> u16 {
     State::<XMODEM>::calculate(hashed_part(key)) % SLOTS
 }
 
-/// Builds the name of an unused key in the same slot as `key`. `None` if `key` cannot be used as a hash tag.
+/// Builds the name of an unused key in the same slot as `key`. The name has the hashed part of `key` as its hash tag.
+/// Returns `None` if that gives a different slot, as it can when the part is empty or contains `}`.
 pub(crate) fn absent_neighbour(key: &[u8]) -> Option<Vec<u8>> {
     let name = [b"{", hashed_part(key), b"}\0redis-lock:absent"].concat();
     (slot_of(&name) == slot_of(key)).then_some(name)

@@ -39,7 +39,8 @@ fn probe(ctx: Context<'_>, key: &[u8]) -> Value {
     call(ctx, c"PEXPIREAT", c"SE", &[key, b"1", b"GT"])
 }
 
-/// Whether an `RM_Call` error means that all writes are refused: `ESPIPE`, `EROFS` or `ENETDOWN`.
+/// Whether an `RM_Call` error means that all writes are refused: `ESPIPE` (`NotSeekable`), `EROFS` or `ENETDOWN`. The
+/// server sets `ESPIPE` when, for example, it has too few replicas or cannot write to disk.
 fn is_about_server(kind: ErrorKind) -> bool {
     matches!(
         kind,

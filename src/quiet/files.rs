@@ -70,8 +70,9 @@ impl Locks {
         }
     }
 
-    /// When to remove `locks_marker`, the file that flags the AOF as incomplete. It is removed as soon as the pause in
-    /// granting (the quiet time) ends, so that a restart just afterwards does not cause another pause.
+    /// When to try removing `locks_marker`, the file that flags the AOF as incomplete. This is when the pause in
+    /// granting (the quiet time) ends, so that a restart just afterwards need not cause another pause. `None` if there
+    /// is no marker, or no pause with a known end.
     pub(crate) fn marker_due(&self) -> Option<MonotonicMillis> {
         let until = self.engine.quiet.until();
         until.filter(|_| self.quiet.locks_marker.is_on_disk())

@@ -1,15 +1,16 @@
-//! Starts and ends the quiet times, in which this server grants nothing because it may not know all held locks.
+//! Starts and ends the quiet times: pauses in granting locks, or in voting as a quorum node, while this server may not
+//! know all held locks.
 //!
-//! A restarted server may have lost locks, unless it loads an AOF written with `appendfsync always`. The settings are
-//! read at load time, since later changes say nothing about the file. [A marker](files) flags an AOF that cannot be
-//! trusted: that of a replica, of a server in a quiet time, or one that was not kept up to date.
+//! A restarted server may have lost locks, unless it loads an AOF written with `appendfsync always`. The AOF settings
+//! are read when the module loads, since later changes say nothing about how the file was written. A [marker](files)
+//! file flags an AOF as incomplete if it was written by a replica, during a quiet time, or without syncing every write.
 //!
 //! A promoted replica may lack the last grants, and the old primary may keep granting for a while. A primary that lost
 //! contact with its [replicas], as in any restart, may have been replaced.
 //!
-//! So ordinary grants resume once all leases allowed by `lock.max-ttl` have expired, and quorum votes once those
-//! allowed by `lock.quorum-max-ttl` have. After a planned failover, ordinary grants resume sooner if the old primary
-//! supplies a [proof] that no lock is missing.
+//! Ordinary grants therefore pause until any lease allowed by `lock.max-ttl` has expired. Quorum votes pause likewise
+//! for `lock.quorum-max-ttl`. After a planned failover, ordinary grants resume sooner if the old primary supplies a
+//! [proof] that no lock is missing.
 
 mod files;
 mod proof;
@@ -30,7 +31,7 @@ use std::mem;
 
 impl Locks {
     /// Starts the pauses in granting and voting (the quiet times) when the module is loaded. They count from the
-    /// server's start.
+    /// server's start, except that the countdown for granting does not begin until `min-replicas-to-write` is met.
     pub(crate) fn quiet_after_start(&mut self, ctx: Context<'_>) {
         self.find_files(ctx);
         if proof::is_linked(ctx) {
@@ -43,8 +44,9 @@ impl Locks {
         self.begin_quiet(ctx, uptime.saturating_sub(1).saturating_mul(1_000));
     }
 
-    /// Starts the pause in quorum voting and, on a primary with `lock.max-ttl`, the pause in granting locks.
-    /// `passed_ms` of each pause have already elapsed.
+    /// Starts the pause in quorum voting and, on a primary with `lock.max-ttl`, the pause in granting locks. Both are
+    /// shortened by `passed_ms`, the time that has already elapsed. But if `min-replicas-to-write` is not met, the
+    /// pause in granting runs in full from when it is met.
     fn begin_quiet(&mut self, ctx: Context<'_>, passed_ms: u64) {
         let now = monotonic_clock().as_millis();
         let votes = &mut self.quiet.votes;
@@ -164,8 +166,8 @@ pub(crate) fn check_may_vote(locks: &mut Locks) -> Result<(), Error> {
     Ok(())
 }
 
-/// Rejects a TTL above `lock.quorum-max-ttl`. A restarted node pauses voting only for that long, so a longer lease
-/// could still be valid when it votes again.
+/// Rejects a TTL above `lock.quorum-max-ttl`. A restarted node pauses voting only until leases of that length have
+/// expired, so a longer lease could still be valid when it votes again.
 pub(crate) fn check_quorum_ttl(locks: &Locks, ttl: Ttl) -> Result<(), Error> {
     if ttl.millis() > locks.quorum_max_ttl_ms {
         return Err(Error::TtlOverMax(locks.quorum_max_ttl_ms));

@@ -49,8 +49,8 @@ impl Locks {
         self.send_proof(ctx);
     }
 
-    /// Records the current time as the last at which this primary had enough replicas, if it has at least one and meets
-    /// `min-replicas-to-write`. Does nothing without `lock.max-ttl`.
+    /// Tells `Failover` that this primary has enough replicas now, if it has at least one and meets
+    /// `min-replicas-to-write`. Does nothing on a replica, or without `lock.max-ttl`.
     pub(super) fn note_majority(&mut self, ctx: Context<'_>) {
         if self.engine.max_ttl.millis() == 0 || ctx.is_replica() {
             return;
@@ -73,8 +73,8 @@ impl Locks {
         failover.proof(now)
     }
 
-    /// Records which primary this demoted server replicates from, once the link is up. In a cluster, also sends that
-    /// primary the `Proof` that it has every lock.
+    /// Records which primary this demoted server replicates from, once the link is up. In a cluster, also sends the new
+    /// primary a `Proof` that no lock is missing, and resends it on each call for `SEND_FOR_MS`.
     pub(super) fn send_proof(&mut self, ctx: Context<'_>) {
         if let Ok(proof) = self.proof(ctx)
             && ctx.is_in_cluster()
@@ -126,7 +126,7 @@ impl Locks {
     }
 }
 
-/// Whether this is a replica that is in sync with its primary.
+/// Whether this is a replica that has finished its initial sync and is connected to its primary.
 pub(super) fn is_linked(ctx: Context<'_>) -> bool {
     ctx.info(c"replication", c"master_link_status")
         .is_some_and(|status| status == "up")

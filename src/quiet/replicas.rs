@@ -11,8 +11,8 @@ use module_api::{Context, SyncRequests};
 use std::ffi::CString;
 
 impl Locks {
-    /// Checks whether this primary may have been replaced. Returns whether to request acknowledgements from the
-    /// replicas.
+    /// Checks whether a failover may have replaced this primary, and pauses grants if so. Returns whether the caller
+    /// should request acknowledgements from the replicas.
     pub(super) fn review_replicas(&mut self, ctx: Context<'_>) -> bool {
         SyncRequests::flush(self);
         let seen = self.replication(ctx);
@@ -21,8 +21,8 @@ impl Locks {
             let longest = self.engine.max_ttl.longest(now.monotonic.as_millis());
             isolation.review(seen, || timing(ctx, longest), now)
         } else {
-            // Do not reset `isolation` on a server that has become a replica. `Failover::demoted` must first read from
-            // it whether this server may be missing locks, and then resets it itself.
+            // Do not reset `isolation` on a server that has become a replica. `Failover::demoted` still needs that
+            // state to tell whether this server may be missing locks, and resets it afterwards.
             if !ctx.is_replica() {
                 isolation.reset();
             }

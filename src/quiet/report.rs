@@ -26,7 +26,8 @@ pub(crate) struct Report {
     rejection: Option<Rejection>,
     /// The reason that was last logged.
     logged: Reason,
-    /// Whether a quorum coordinator has contacted this server. A pause in voting is reported only if one has.
+    /// Whether this server is known to be a quorum node, because it was asked for a vote or for its status. A pause in
+    /// voting is logged, and shown by `LOCK.DOCTOR`, only if this is set.
     pub(super) is_node: bool,
     has_logged_no_votes: bool,
 }
@@ -40,8 +41,8 @@ impl Report {
         };
     }
 
-    /// Logs whether the old primary's failover proof was accepted. A proof is resent many times a second, so
-    /// consecutive rejections of the same kind are logged only once.
+    /// Logs whether the old primary's failover proof was accepted. In a cluster, a proof is resent many times a second,
+    /// so consecutive rejections of the same kind are logged only once.
     pub(super) fn log_verdict(&mut self, ctx: Context<'_>, verdict: Result<(), Rejection>) {
         let before = mem::replace(&mut self.rejection, verdict.err());
         match verdict {

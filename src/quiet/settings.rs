@@ -13,8 +13,9 @@ const DEFAULT_NODE_TIMEOUT_MS: u64 = 15_000;
 
 /// Computes how long to pause grants after a restart or failover, for leases of up to `longest_ms`.
 ///
-/// The pause is `longest_ms` plus the time for which the old primary may keep granting. The old primary stops when it
-/// notices that its replicas have left, which it checks once a second, or that it is cut off from its cluster.
+/// The pause is `longest_ms` plus the time for which the old primary may keep granting. The old primary stops once its
+/// replicas have been silent for `min-replicas-max-lag`, which it checks once a second. A cluster node also stops once
+/// it has been cut off for `cluster-node-timeout`. The longer of these times is used.
 pub(super) fn timing(ctx: Context<'_>, longest_ms: u64) -> Timing {
     let lag = number(ctx, "min-replicas-max-lag", DEFAULT_LAG_S).saturating_add(2);
     let lag_ms = lag.saturating_mul(1_000);

@@ -8,8 +8,8 @@ use lock::quiet::Quiet;
 use lock::time::MonotonicMillis;
 use module_api::SyncRequests;
 
-/// The state of the pauses in granting and voting after a restart or failover. Only the countdown for non-quorum locks
-/// is kept elsewhere, in `Engine::quiet`.
+/// The state of the pauses in granting and voting after a restart or failover. The pause for non-quorum locks is itself
+/// stored in `Engine::quiet`.
 #[derive(Default)]
 pub(crate) struct QuietTimes {
     /// The pause in quorum voting after a restart or promotion.
@@ -18,7 +18,7 @@ pub(crate) struct QuietTimes {
     pub(super) safe_file: Option<SafeFile>,
     /// Whether startup is complete. Set on the first cron tick, which comes after the data is loaded.
     pub(super) is_startup_done: bool,
-    /// Whether every write is synced to disk before its reply.
+    /// Whether every write is synced to the AOF before its reply, and a restart would load that AOF.
     pub(super) is_durable: bool,
     /// A file that exists while the AOF may lack non-quorum locks.
     pub(super) locks_marker: Marker,

@@ -9,7 +9,8 @@ use testkit::root;
 
 use crate::files_in;
 
-/// Ways to link that [`Project::check_links`] does not follow, and that pages therefore must not use.
+/// Text that marks a reference-style or HTML link. [`Project::check_links`] cannot follow such links, so it reports
+/// them as errors.
 const OTHER_FORMS: [&str; 3] = ["][", "href=", "src="];
 
 /// The text of each file, by its path from the root. A binary file has an empty text.

@@ -13,7 +13,7 @@
 //! - `mermaid`: the lock commands and options in a diagram must exist.
 //! - `tree`: the files and folders must exist.
 //! - Programming languages, `yaml` and `dockerfile`: must be an excerpt of a file in [`SOURCES`], which other tests
-//!   cover. The guide's Python is run directly. See [`PASTED`].
+//!   cover. The Python blocks of the pages in [`PASTED`] are run directly instead.
 
 // Tests report failure by panicking.
 #![allow(
@@ -247,7 +247,7 @@ fn show_lines(
     lines.join("\n")
 }
 
-/// The values bound to a session's `<name>` placeholders.
+/// The values that the `<name>` placeholders in an example `redis-cli` session have matched so far.
 #[derive(Default)]
 struct Names(HashMap<String, String>);
 
@@ -274,7 +274,7 @@ impl Names {
 
     /// Whether the reply line `found` matches the documented line `expected`, which may contain `<name>` placeholders.
     /// On its first use, a placeholder matches the longest run of letters, digits and `-_.:`, and remembers that value.
-    /// Later uses must match the same value.
+    /// Later uses must match the same value. A trailing `...` matches the rest of the line.
     fn accept(&mut self, expected: &str, found: &str) -> bool {
         let Some((before, name, after)) = Self::first_in(expected) else {
             return match expected.strip_suffix("...") {
@@ -384,7 +384,7 @@ impl<'a> Scene<'a> {
     }
 }
 
-/// Replays a session on a new server, or on a quorum of three, and compares every reply.
+/// Replays an example `redis-cli` session on a new server, or on a quorum of three, and compares every reply.
 ///
 /// - `> COMMAND` is sent. The lines up to the next command are the reply, as `redis-cli --no-raw` shows it. With
 ///   several clients, each has a name: `alice> COMMAND`.
@@ -542,8 +542,8 @@ fn check_shell(line: &str, flavour: Flavour) -> Result<(), String> {
             let file = format!("tests/{suite}/{}.rs", filter.replace("::", "/"));
             exists(root().join(file).is_file(), filter)
         }
-        // `scripts/test-package` and `tests/server/operations/config.rs` cover these steps. Here, check only that the
-        // named files exist and that package names have the current version.
+        // These commands are not run here. Check only that the files they name under `clients/` and `packaging/` exist,
+        // and that package names have the current version.
         [
             "apk" | "docker" | "helm" | "mvn" | "redis-cli" | "redis_exporter" | "sudo",
             ..,
@@ -572,8 +572,8 @@ fn settings<'a>(lines: impl IntoIterator<Item = &'a str>) -> Vec<(&'a str, &'a s
         .collect()
 }
 
-/// Starts a server with these configuration lines, and checks that they took effect. The module path, address and port
-/// are replaced with the test's own.
+/// Starts a server with these configuration lines, and checks that `CONFIG GET` returns the same values, except for
+/// `notify-keyspace-events`. The module path, address and port are replaced with the test's own.
 fn start_with(lines: &[(&str, &str)], flavour: Flavour) {
     let mut builder = Server::build(flavour);
     for (name, value) in lines {
@@ -645,7 +645,8 @@ on_every_server! {
         }
     }
 
-    /// The operating guide lists every setting with its default, and every `INFO` field.
+    /// `docs/operations.md` lists the modules' settings with their defaults, and their `INFO` fields. Deprecated names
+    /// are exempt.
     fn the_operating_guide_is_complete(flavour) {
         let server = Server::start(flavour);
         let text = Page::read("docs/operations.md").text;
@@ -676,7 +677,7 @@ on_every_server! {
         }
     }
 
-    /// Diagrams use only commands and options that exist.
+    /// The `LOCK.*` commands in Mermaid diagrams, and their options, appear in `LOCK.HELP`.
     fn diagrams_show_real_commands(flavour) {
         let help = help(&Server::start(flavour));
         for block in blocks_in("mermaid") {
@@ -773,7 +774,7 @@ fn files_in(folder: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Each code block in the documentation is an excerpt of a tested file in [`SOURCES`]. The Python blocks of the
+/// Each block in one of the [`CODE`] languages is an excerpt of a tested file in [`SOURCES`]. The Python blocks of the
 /// [`PASTED`] pages are exempt, since another test runs them directly.
 #[test]
 fn code_is_part_of_what_is_run() {
@@ -813,7 +814,8 @@ fn trees_show_what_is_there() {
 }
 
 /// Runs the `sql` blocks in Python's `sqlite3`. Each write with a `:token` runs three times: with the current token,
-/// with a stale one, and with the current one again.
+/// with a stale one, and with the current one again. The stale write must change no row, and the other two must each
+/// change one.
 #[test]
 fn a_database_that_checks_tokens_keeps_late_writers_out() {
     const PROGRAM: &str = r#"

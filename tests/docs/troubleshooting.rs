@@ -1,6 +1,6 @@
 //! Provokes each server error that the troubleshooting page quotes.
 //!
-//! `clients/python/tests/test_troubleshooting.py` does the same for the errors of the packages.
+//! `clients/python/tests/test_troubleshooting.py` does the same for the errors of the client packages.
 
 use testkit::{Flavour, Reply, Server, free_port, on_every_server, wait_until};
 

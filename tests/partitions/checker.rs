@@ -1,7 +1,8 @@
 //! A command-line front end for the history checker in `tests/system/faults`. `checker.py` compiles it.
 //!
-//! Each input line is a hold: the lock's number, the token, and the start and end in nanoseconds of the time when it
-//! was definitely held. Each output line is a broken rule, with the indexes of the holds involved.
+//! Each input line describes a hold, an interval in which a client definitely held a lock. It has four numbers: the
+//! lock, the token, and the interval's start and end in nanoseconds. Each output line is a broken rule, with the
+//! indexes of the holds involved.
 
 #[path = "../system/faults"]
 mod faults {
@@ -13,7 +14,8 @@ mod faults {
 
     use history::{History, Kind, MS, Mode, NEVER, Op, Outcome};
 
-    /// Converts a hold into an instant grant at its start and an unanswered release at its end.
+    /// Converts an input line, an interval in which a lock was held, into two operations for the checker: an acquire
+    /// that is granted at the start, and a release that is sent at the end and gets no reply.
     fn requests(owner: u32, line: &str) -> [Op; 2] {
         let numbers: Vec<u64> = line.split(' ').map(|word| word.parse().unwrap()).collect();
         let [key, token, since, until] = numbers.try_into().unwrap();

@@ -243,8 +243,8 @@ on_every_server! {
                 assert_eq!(server.call(&again), token, "{again}");
                 assert_eq!(server.snapshot(), before, "{again}");
             }
-            // A retry restarts the lease, because the client assumes that it has the full ttl from the time it sent the
-            // retry.
+            // A retry extends the lease if less than its ttl is left, because the client assumes that it has the full
+            // ttl from the time it sent the retry.
             for (again, ttl) in [("ACQUIRE", 200_000), ("RACQUIRE", 300_000)] {
                 let again = format!("LOCK.{again} k o {ttl} REQID {id}");
                 assert_eq!(server.leased("k", ttl, || server.call(&again)), token, "{again}");
@@ -479,7 +479,7 @@ on_every_server! {
 
     /// A stored token that is a minute in the future does not raise the tokens of other locks. Otherwise write access
     /// to one key could push the tokens of all locks far into the future. After a restart tokens would fall back to the
-    /// clock, and fenced databases would reject valid writes until it caught up.
+    /// clock, and fenced databases would reject valid writes until the clock reached the tokens that they had seen.
     fn a_record_puts_the_tokens_of_others_ahead_by_seconds_at_most(flavour) {
         let server = Server::start(flavour);
         for reader in ["LOCK.INFO k", "LOCK.ACQUIRE k o 100000", "LOCK.RELEASE k o"] {
@@ -584,7 +584,7 @@ on_every_server! {
                 let options = options.replace('#', &id.to_string());
                 let command = format!("{command} k o 100000 {options}");
                 let token = server.call(&command).as_int();
-                // The stored request id and the watchdog count show that both options were parsed.
+                // The stored request id and the watchdog count show that `REQID` and `WATCHDOG` were parsed.
                 let stored = format!("lk1r:{token}:1:3:{id}:o");
                 assert_eq!(server.call("GET k"), stored.as_str(), "{command}");
                 assert_eq!(watchdogs(), 1, "{command}");

@@ -1,4 +1,5 @@
-//! An invalid argument gets an error that names it, whatever the key holds, and has no side effects.
+//! Tests argument validation. A command with an invalid argument gets an error that describes the mistake, and has no
+//! side effects, whatever its key contains.
 
 use testkit::{Reply, Server, ToWords, Words, on_every_server};
 
@@ -92,8 +93,8 @@ const COMMANDS: [Command; 19] = [
     },
 ];
 
-/// Substitutes for the placeholder `key`: a free lock, the owner's lock in several layouts, another owner's lock,
-/// values that are not locks, and unusual names.
+/// The key names that replace the word `key` in a command. They cover a free lock, locks of `owner` in several storage
+/// formats, another owner's lock, values that are not locks, and unusual names.
 const KEYS: [&[u8]; 12] = [
     b"free",
     b"held",
@@ -179,7 +180,8 @@ impl Command {
     }
 }
 
-/// Combines each of `values` with each command that has the placeholder `place`.
+/// Builds test cases by replacing the word `place` in each command that has it. `values` pairs each invalid replacement
+/// with its expected error.
 fn rows_for<'v>(place: &str, values: &[(&'v [u8], &'v str)]) -> Vec<Row> {
     let row = |command: &Command, (value, error): &(&[u8], &str)| {
         Some((command.with(place, value)?, format!("ERR {error}")))
@@ -194,7 +196,8 @@ fn rows_for<'v>(place: &str, values: &[(&'v [u8], &'v str)]) -> Vec<Row> {
         .collect()
 }
 
-/// Combines each of `values` with each command that accepts `option`.
+/// Builds test cases by appending `option` and an invalid value to each command that accepts the option. `values` pairs
+/// each value with its expected error.
 fn rows_for_option(option: &str, values: &[(&[u8], &str)]) -> Vec<Row> {
     let has_it = |command: &&Command| {
         command

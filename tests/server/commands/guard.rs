@@ -11,7 +11,7 @@ fn take(server: &Server, lock: &str) -> i64 {
     server.call(("LOCK.ACQUIRE", lock, "o", LONG)).as_int()
 }
 
-/// Takes a share of a lock and returns its token.
+/// Acquires `lock` with `SHARED` and returns the token.
 fn share(server: &Server, lock: &str, owner: &str, ttl: i64) -> i64 {
     server
         .call(("LOCK.ACQUIRE", lock, owner, ttl, "SHARED"))
@@ -46,7 +46,7 @@ fn calls(server: &Server, command: &str) -> u64 {
     })
 }
 
-/// Makes keys of every type.
+/// Creates sample data: strings, a list, a hash, a set, a sorted set, a stream and a geo index.
 fn fill(server: &Server) {
     let commands: Vec<Words> = vec![
         "SET {lock}string value".to_words(),
@@ -211,7 +211,7 @@ on_every_server! {
         let again = share(&server, "lock", "b", LONG);
         assert_eq!(server.call(guard("lock", tokens[1], "SET {lock}k w")), not_held());
         assert_eq!(server.call(guard("lock", again, "GET {lock}k")), "v");
-        // Deleting the key ends all shares.
+        // Deleting the key invalidates the tokens of all the lock's holders.
         server.call("DEL lock");
         for token in [tokens[0], tokens[2], again] {
             assert_eq!(server.call(guard("lock", token, "SET {lock}k w")), not_held());
@@ -519,7 +519,7 @@ fn odd_case(text: &str) -> String {
     text.chars().enumerate().map(flip).collect()
 }
 
-/// Commands that change nothing, with replies of every kind. The keys are those of [`fill`].
+/// Commands that change nothing, with a variety of reply types. Most of them read keys that [`fill`] creates.
 const QUESTIONS: [&str; 50] = [
     "GET {lock}string",
     "GET {lock}bytes",
@@ -885,8 +885,8 @@ on_every_server! {
         let set = vec![b"SET".to_vec(), tagged(&long), b"v".to_vec()];
         assert_eq!(server.call(guard("lock", token, set)), "OK");
         assert_eq!(server.call(("GET", tagged(&long))), "v");
-        // Use a key with two million `|` characters. If the guard looked this argument up as a possible subcommand,
-        // `COMMAND INFO` would split it at each `|` and stall the server.
+        // Use a key with two million `|` characters. `LOCK.GUARD` must not look this argument up as a possible
+        // subcommand, because `COMMAND INFO` would split it at each `|` and stall the server.
         let bars = tagged(&vec![b'|'; 2_000_000]);
         let set = vec![b"SET".to_vec(), bars.clone(), b"v".to_vec()];
         assert_eq!(server.call(guard("lock", token, set)), "OK");
@@ -1078,8 +1078,8 @@ on_every_server! {
 }
 
 on_every_server! {
-    /// A guard declares only the lock's key. Access to the other keys is checked when the inner command runs, and the
-    /// module checks their slots.
+    /// `LOCK.GUARD` declares only the lock's key to the server. ACL permissions for the guarded command's keys are
+    /// checked when that command runs, and the module checks their cluster slots.
     fn the_server_knows_the_lock_of_a_guard(flavour) {
         let server = Server::start(flavour);
         let mut witness = server.witness();
@@ -1113,8 +1113,8 @@ on_every_server! {
         assert_eq!(server.call(guard("{a}lock", token, "MSET {a}k v {a}l v")), "OK");
         assert_eq!(server.call(guard("{a}lock", token, "PUBLISH c m")), 0);
         let stored = server.snapshot();
-        // The second key of this `LOCK.MRELEASE` is in another slot. The guard checks only the first key, so
-        // `LOCK.MRELEASE` itself must reply `CROSSSLOT`.
+        // The second key of this `LOCK.MRELEASE` is in another slot. `LOCK.GUARD` checks only that command's first key,
+        // so `LOCK.MRELEASE` itself must reply `CROSSSLOT`.
         let several = guard("{a}lock", token, "LOCK.MRELEASE 2 {a}k {b}k o");
         assert_eq!(server.call(several).error_code(), Some("CROSSSLOT"));
         for command in ["LOCK.RELEASE {b}k o", "SET {b}k v", "MSET {a}k w {b}k v", "DEL {b}k", "SET away v", "GET {b}k"] {
@@ -1187,8 +1187,8 @@ fn effects(commands: &[Words]) -> Vec<String> {
 }
 
 on_every_server! {
-    /// A guarded command causes the same replication, append-only file entries and keyspace notifications as the
-    /// unguarded command.
+    /// A guarded command causes the same replication and keyspace notifications as the unguarded command. The
+    /// append-only file contains no `LOCK.*` command, and restores the data after a crash.
     fn effects_are_those_of_the_command_itself(flavour) {
         let server = Server::build(flavour).aof().start();
         let token = take(&server, "lock");
@@ -1234,8 +1234,8 @@ on_every_server! {
         assert_eq!(server.kill().start().snapshot(), stored);
     }
 
-    /// If a guard removes an expired share from the lock, that removal and the guarded command are replicated in one
-    /// transaction.
+    /// If `LOCK.GUARD` removes an expired holder from a shared lock, that removal and the guarded command are
+    /// replicated in one transaction.
     fn a_guard_that_ends_an_expired_share_is_one_step_with_its_command(flavour) {
         let server = Server::start(flavour);
         let token = share(&server, "lock", "b", LONG);
@@ -1277,8 +1277,8 @@ on_every_server! {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
         server.call("SET {lock}k v");
-        // Create the witness before lowering `maxmemory`. It subscribes to keyspace events, and newer servers refuse
-        // subscriptions when they are out of memory.
+        // Create `witness`, which records side effects, before lowering `maxmemory`. It subscribes to keyspace events,
+        // and newer servers refuse subscriptions when they are out of memory.
         let mut witness = server.witness();
         assert_eq!(server.call("CONFIG SET maxmemory-policy noeviction maxmemory 1"), "OK");
         for command in ["SET {lock}x v", "LPUSH {lock}x v", "SET lock x", "APPEND {lock}k x"] {
@@ -1445,8 +1445,8 @@ on_every_server! {
     }
 
     /// A guarded command that fails gets exactly one error reply, even while a lock has waiters. The module subscribes
-    /// to keyspace events during that time, which makes Valkey drop the error replies of some commands that the module
-    /// calls. A missing reply would shift all later replies by one.
+    /// to keyspace events during that time, which makes Valkey hold back the error replies of some commands that the
+    /// module calls. A missing reply would shift all later replies by one.
     fn a_guarded_command_that_fails_while_somebody_waits_is_answered(flavour) {
         let server = Server::start(flavour);
         let mut client = server.raw();
@@ -1467,7 +1467,8 @@ on_every_server! {
                 other => panic!("{command}: {other:?}"),
             }
             assert_eq!(client.read(), "next", "{command}");
-            // An error reply that Valkey dropped must not be delivered to the next client that blocks.
+            // Valkey can leave the guarded command's error buffered in an internal client. Check that the error does
+            // not leak to the next client that blocks.
             other.send("LOCK.ACQUIRE contended q 1000 BLOCK 1");
             other.send("ECHO next");
             assert!(other.read().is_nil(), "{command}");
