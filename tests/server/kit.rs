@@ -210,7 +210,8 @@ on_every_server! {
     }
 
     fn a_server_moves_on_from_a_port_that_is_taken(flavour) {
-        // Offer several free ports, because another process may take one meanwhile.
+        // The first port stays occupied, so the server must skip it. Offer several free ports after it, because another
+        // process may take one meanwhile.
         let listen = |()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let mut listeners = Vec::from([(); 5].map(listen));
         let port_of = |listener: &TcpListener| listener.local_addr().unwrap().port();

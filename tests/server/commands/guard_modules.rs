@@ -14,7 +14,8 @@ fn with_worker(flavour: Flavour) -> (Server, i64) {
     (server, token)
 }
 
-/// Waits until the server has processed all blocked clients, by running one more blocking command.
+/// Waits until the server has finished any earlier `WORK.BLUNT` call, by running another one. That command blocks its
+/// client, and writes only when the server processes the unblocking.
 fn settle(server: &Server) {
     server.call("WORK.BLUNT {lock}settled");
 }
@@ -52,8 +53,8 @@ on_every_server! {
 
     fn a_command_of_another_module_keeps_its_reply_its_limits_and_the_rights_of_its_user(flavour) {
         let (server, token) = with_worker(flavour);
-        // The guard runs another module's command inside a Lua script, but the reply must not pass through Lua. Lua
-        // would round a number this large, so an exact reply proves that it did not.
+        // Outside a transaction, the guard runs another module's command inside a Lua script. The reply must not be
+        // converted to a Lua value. Lua would round a number this large, so the exact reply below rules that out.
         server.call(("SET", "{lock}n", i64::MAX - 1));
         let guarded = guard("lock", token, "WORK.PLAIN {lock}n");
         let mut without_scripts = login(&server, "some", "~* +lock.guard +work.plain");

@@ -26,7 +26,7 @@ fn text(reply: &Reply) -> String {
     }
 }
 
-/// Whether the ACL allows `command`. Other errors are ignored.
+/// Runs `command`, and returns whether the ACL allowed it. Any reply other than `NOPERM` counts as allowed.
 fn is_allowed(client: &mut Raw, command: &[String]) -> bool {
     client.call(command).error_code() != Some("NOPERM")
 }

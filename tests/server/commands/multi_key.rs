@@ -83,7 +83,7 @@ fn transaction(server: &Server, commands: &[&str]) -> Vec<Reply> {
     client.call("EXEC").items().to_vec()
 }
 
-/// The ways in which a lock can be held, each with a command that sets it up.
+/// Several ways in which the lock `{x}taken` can be held, each with a command that sets it up.
 const TAKEN: [(&str, &str); 7] = [
     ("held", "LOCK.ACQUIRE {x}taken h 600000"),
     ("shared", "LOCK.ACQUIRE {x}taken h 600000 SHARED"),
@@ -106,8 +106,8 @@ const ENDS: [&[&str]; 8] = [
     &["RENAME x {x}elsewhere", "DEL {x}elsewhere"],
 ];
 
-/// The ways in which a client leaves its queues, each with its reply: nil, an error code, or `None` if it is
-/// disconnected.
+/// Several ways in which a blocked client can stop waiting. Each is paired with the reply that the client gets: nil, an
+/// error code, or `None` if it is disconnected.
 const WAYS: [(&str, Option<&str>); 6] = [
     (TIME_OUT, Some("nil")),
     ("CLIENT UNBLOCK $id", Some("nil")),
@@ -119,7 +119,7 @@ const WAYS: [(&str, Option<&str>); 6] = [
 const TIME_OUT: &str = "its time is over";
 const HANG_UP: &str = "it hangs up";
 
-/// Sends a request and waits until it is queued on `key` or has a reply.
+/// Sends `request`, and waits until `owner` is in the queue of `key` or `client` has a reply.
 fn ask(server: &Server, client: &mut Raw, key: &str, owner: &str, request: &str) {
     client.send(request);
     wait_until("the request to be seen", || {
@@ -342,7 +342,7 @@ on_every_server! {
         let all = "x {x}other {x}none {x}twice {x}plain {x}hash {x}shared {x}theirs {x}y";
         let reply = server.call(format!("LOCK.MRELEASE 9 {all} o"));
         assert_eq!(reply, numbers([1, 0, -1, 1, 1, 1, 1, 0, 1]));
-        // Only one hold of `o` was released on each lock.
+        // At most one hold of `o` was released on each lock, and `p` kept its holds.
         for (key, owner, holds) in
             [("{x}other", "p", 1), ("{x}twice", "o", 1), ("{x}hash", "o", 1), ("{x}shared", "p", 1)]
         {
@@ -425,7 +425,8 @@ on_every_server! {
         assert_granted(&server, "x {x}y {x}z", "p", replies[3].as_int());
     }
 
-    /// Each lock is replicated as one native command, all in one transaction, so a replica also has all locks or none.
+    /// A multi-key command replicates its writes as native commands, such as `SET`. Several writes are wrapped in one
+    /// transaction, so a replica applies all of them or none.
     fn all_that_is_written_is_one_transaction_of_plain_commands(flavour) {
         let server = Server::build(flavour).aof().start();
         let bare = Server::build(flavour).without_module().start();
@@ -502,7 +503,7 @@ on_every_server! {
 
     fn names_of_locks_are_of_any_bytes(flavour) {
         let server = Server::start(flavour);
-        // The empty key hashes to cluster slot 0, and so does the hash tag `{06S}`.
+        // In a cluster, all keys must be in one slot. The empty key hashes to slot 0, and so does the tag `{06S}`.
         let request = ("LOCK.MACQUIRE", 4, "", b"\0\xff{06S}", "a b{06S}", b"2\r\n{06S}", "o", 600_000);
         assert!(server.call(request).as_int() > 0);
         assert_eq!(server.dbsize(), 4);
@@ -515,7 +516,8 @@ on_every_server! {
         assert_eq!(server.dbsize(), 0);
     }
 
-    /// A multi-key waiter holds nothing, and is granted as soon as its last lock becomes free for any reason.
+    /// A multi-key waiter holds nothing until its last lock becomes free, and is then granted all of them. The test
+    /// frees that lock in each of the ways in `ENDS`.
     fn who_waits_is_granted_when_the_last_lock_is_free(flavour) {
         let server = Server::start(flavour);
         for end in ENDS {
@@ -1040,7 +1042,7 @@ on_every_server! {
         assert_eq!(reply, full("lock.max-waiters"));
         assert_eq!(server.info_number("lock", "lock_queue_full"), 6);
         assert_eq!(queue(&server, "{x}v"), "");
-        // A request for free locks is not subject to the queue limits.
+        // A request that is granted at once is not subject to the queue limits.
         assert!(take(&server, "{x}u {x}v", "o") > 0);
         first.close();
         granted(&server, &mut second, "{x}w {x}y", "n");
@@ -1069,7 +1071,7 @@ on_every_server! {
             wait_until("a renewal of each", || {
                 ["x", "{x}y", "{x}z"].iter().zip(before).all(|(key, at)| server.deadline(key) > at)
             });
-            // Releasing one lock ends only its own watch.
+            // Releasing `{x}y` stops the watchdog for that lock only.
             assert_eq!(server.call("LOCK.RELEASE {x}y o"), 1);
             assert_eq!(watchdogs(), 2);
             let before = server.deadline("{x}z");

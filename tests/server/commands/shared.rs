@@ -19,7 +19,8 @@ use testkit::{
 /// The latest deadline of a share, 2^53 - 1. Sorted-set scores represent integers exactly up to this value.
 const LATEST: i64 = 9_007_199_254_740_991;
 
-/// Owner names that could be confused with the internal members of the sorted set.
+/// Unusual owner names. Some resemble the members of a shared lock's sorted set. Others contain binary data or format
+/// specifiers, or have the maximum length.
 const ODD_OWNERS: [&[u8]; 14] = [
     b"lk1s",
     b"o:x",
@@ -214,8 +215,9 @@ on_every_server! {
         assert_eq!(holders(&server, "k"), [b"a"]);
     }
 
-    /// An expired permit makes room for exactly one new holder. In redisson#2045 and redisson#2444, an expired permit
-    /// was not freed, or freed other permits with it.
+    /// An expired permit makes room for exactly one new holder, and leaves no member in the sorted set. In
+    /// redisson#2045, a crashed client's permit was never freed. In redisson#2444, an expired semaphore left a key
+    /// behind.
     fn a_permit_that_expired_frees_its_place_and_no_other(flavour) {
         let server = Server::start(flavour);
         let mut client = server.raw();
@@ -710,8 +712,8 @@ on_every_server! {
         assert_eq!(server.call("TYPE k"), "string");
     }
 
-    /// Expired shares that all have the same token, as in a forged sorted set, are cleaned up in few requests. Scanning
-    /// all of them for each removal would take quadratic time.
+    /// A forged sorted set has many expired shares that all have the same token. Cleaning them up must take few
+    /// requests. If each removal scanned all shares with that token, the cleanup would take quadratic time.
     fn shares_under_one_token_are_taken_out_in_one_go(flavour) {
         const OWNERS: i32 = 1_000;
         let server = Server::start(flavour);
@@ -731,7 +733,7 @@ on_every_server! {
         let members = server.call("ZRANGE k 0 -1");
         assert_eq!(members.items(), ["r:1:x:live", "t:live", "lk1s", "o:live"]);
 
-        // Releasing a share keeps another owner's share with the same token.
+        // `live` and `next` have the same token. Releasing the share of `live` must not remove the share of `next`.
         server.call(format!("ZADD k {LATEST} o:next -5 t:next"));
         assert_eq!(server.call("LOCK.RELEASE k live TOKEN 5"), 1);
         assert_eq!(server.call("ZRANGE k 0 -1").items(), ["t:next", "lk1s", "o:next"]);
@@ -739,7 +741,8 @@ on_every_server! {
         assert_eq!(server.dbsize(), 0);
     }
 
-    /// A set created with `ZADD` stops blocking the lock when its deadlines pass, even if the key has no TTL.
+    /// A shared lock that was forged with `ZADD` can be acquired once the deadlines in its sorted set have passed, even
+    /// though the key has no TTL.
     fn a_set_that_was_made_by_hand_locks_nobody_out_for_ever(flavour) {
         let server = Server::start(flavour);
         for member in ["junk", "o:", "o:x", "t:x", "r:1:x:x"] {
@@ -762,7 +765,8 @@ on_every_server! {
         }
     }
 
-    /// Expired shares are removed in bounded batches, even by a multi-key command.
+    /// A multi-key command removes only a limited number of expired shares in total, so most of its locks keep theirs.
+    /// Later commands remove the rest.
     fn a_command_for_many_locks_leaves_most_of_what_has_expired(flavour) {
         const LOCKS: usize = 20;
         let server = Server::start(flavour);

@@ -24,7 +24,7 @@ use testkit::{Flavour, Server, ServerBuilder, root};
 const OLD_ACL: &str = "coordinator on >secret ~* +lock.qvote +lock.qsettle +lock.qunvote +lock.qextend \
                        +lock.qrelock +lock.qend +lock.info";
 
-/// The folders of all releases.
+/// The folders in `released/`, one for each earlier release.
 fn releases() -> Vec<PathBuf> {
     let folder = root().join("tests/server/compatibility/released");
     let paths = fs::read_dir(folder)

@@ -13,7 +13,7 @@ fn find<'r>(list: &'r Reply, name: &str) -> Option<&'r Reply> {
     Some(&pair[1])
 }
 
-/// Whether a command or an argument in `COMMAND DOCS` has an option, at any depth.
+/// Whether `docs`, the `COMMAND DOCS` entry of a command or argument, has the keyword `option` at any depth.
 fn has_option(docs: &Reply, option: &str) -> bool {
     let arguments = find(docs, "arguments").map_or(&[][..], Reply::items);
     find(docs, "token").is_some_and(|token| token == option)

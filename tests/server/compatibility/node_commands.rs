@@ -5,7 +5,7 @@ use testkit::{Quorum, Reply, Server, on_every_server, unix_millis};
 
 use super::{OLD_ACL, first_release};
 
-/// Sends the six node commands of 0.1.0 to `node`, and checks each kind of reply.
+/// Sends the six node commands of 0.1.0 to `node`, and checks their replies on success and on refusal.
 fn check_replies(node: &Server) {
     for (key, option, attempt) in [("exclusive", "", 10), ("shared", "SHARED", 20)] {
         let send = |command: &str, rest: &str| node.call(format!("LOCK.{command} {key} {rest}"));

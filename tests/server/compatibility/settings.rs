@@ -1,5 +1,5 @@
-//! The `lock.quorum-*` settings still work as aliases of `quorum.*`. They date from when the coordinator was part of
-//! the lock module.
+//! The coordinator's old `lock.quorum-*` settings still work as aliases of `quorum.*`. They date from when the
+//! coordinator was part of the lock module.
 
 use std::fs;
 
@@ -120,8 +120,8 @@ on_every_server! {
         unload_module(&server, "quorum");
     }
 
-    /// If a server has `lock.quorum-*` settings but no coordinator module, the log and `LOCK.DOCTOR` give a
-    /// `loadmodule` line that fixes it. The test disables `CONFIG`, as hardened servers do.
+    /// If a server sets `lock.quorum-nodes` but lacks the coordinator module, the log and `LOCK.DOCTOR` give the
+    /// missing `loadmodule` line. The test disables `CONFIG`, as hardened servers do.
     fn an_old_coordinator_works_with_the_line_that_log_and_doctor_name(flavour) needs(plaintext) {
         let quorum = Quorum::start(flavour, 1);
         assert_eq!(quorum[0].call("ACL SETUSER coordinator on >secret ~* +@all"), "OK");

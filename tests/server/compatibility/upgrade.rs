@@ -1,4 +1,4 @@
-//! A quorum running 0.1.0 is upgraded node by node with its configuration and ACL, and then rolled back.
+//! A quorum running 0.1.0 is upgraded node by node, and then rolled back. Its settings and ACL stay unchanged.
 
 use std::fs;
 use std::sync::Mutex;
@@ -41,7 +41,8 @@ fn compete(coordinators: &[Server], last: &Mutex<i64>) {
     });
 }
 
-/// Asserts that each coordinator refuses the lock `k` to other owners, and restores it on any node that lost it.
+/// Asserts that each coordinator refuses the held lock `k` to another owner. Also deletes `k` on each node in turn, and
+/// checks that a renewal restores it with `token`.
 fn check_held(nodes: &[Server], token: i64) {
     for coordinator in nodes {
         assert!(ask(coordinator, "other").is_nil());

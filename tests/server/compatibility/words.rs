@@ -1,4 +1,5 @@
-//! Phrases that released client packages, coordinators and `redis-lock` commands match. They must not change.
+//! Released client packages, coordinators and `redis-lock` look for these phrases in replies, so the wording must not
+//! change.
 
 use testkit::{Quorum, Reply, Server, on_every_server};
 

@@ -46,8 +46,8 @@ fn waiter(server: &Server, key: &str) -> Raw {
     client
 }
 
-/// Whether `token`, which is the time of a grant, is at or after `deadline`. Newer servers may expire a key in the same
-/// millisecond as its deadline.
+/// Whether the grant time `token` (in microseconds) is at or after `deadline` (in milliseconds). Equality counts,
+/// because newer servers may expire a key in the very millisecond of its deadline.
 fn is_after(token: i64, deadline: i64) -> bool {
     token / 1_000 >= deadline
 }
@@ -59,7 +59,7 @@ fn deadlines(commands: &[Words], key: &str) -> Vec<i64> {
     renewals.map(|renewal| renewal.int(2)).collect()
 }
 
-/// Pairs of a setup command and a command that starts a watch.
+/// Pairs of a setup command (`PING` if none is needed) and a command that makes the watchdog renew `k`.
 const WAYS: [(&str, &str); 7] = [
     ("PING", "LOCK.ACQUIRE k o $ttl WATCHDOG"),
     ("PING", "LOCK.ACQUIRE k * $ttl watchdog"),
@@ -106,8 +106,8 @@ const GOODBYES: [(&str, Goodbye); 6] = [
     }),
 ];
 
-/// The ways in which the owner `o` can lose a lock that the watchdog renews. Each entry has the lock's key and the
-/// commands that cause the loss. Any key that they leave behind outlives the test.
+/// Several ways in which the owner `o` can lose a lock that the watchdog renews. Each entry has the lock's key and the
+/// commands that cause the loss. The keys that these commands leave behind do not expire during the test.
 const LOSSES: [(&str, &[&str]); 12] = [
     ("deleted", &["DEL deleted"]),
     ("unlinked", &["GETDEL unlinked"]),
@@ -242,8 +242,8 @@ on_every_server! {
         assert!(server.info_number("lock", "lock_watchdog_renewals") >= 3 * WAYS.len() as u64);
     }
 
-    /// The watchdog keeps renewing for a client that sends nothing. In redisson#5697, renewal sometimes stopped while a
-    /// busy client sent no commands.
+    /// The watchdog keeps renewing for a client that sends nothing. In redisson#5697, renewal sometimes stopped during
+    /// a long task.
     ///
     /// If the machine pauses for two thirds of the ttl, the lease rightly expires. The test then retries with a longer
     /// ttl.
@@ -385,8 +385,8 @@ on_every_server! {
         assert!(!events.so_far().iter().any(|event| event.matches("0 lock.lost k")));
     }
 
-    /// The watchdog does not restore a lock that was removed or overwritten. In aioredlock#48, renewal took a lost lock
-    /// back from its new holder.
+    /// The watchdog does not restore a lock that was removed or overwritten. In aioredlock#48, a renewal reacquired a
+    /// lost lock.
     fn a_watched_hold_that_is_gone_is_not_taken_back(flavour) needs(cross_slot) {
         let server = Server::start(flavour);
         let mut events = server.events();
@@ -454,7 +454,7 @@ on_every_server! {
         assert_eq!(watchdogs(&server), 0);
     }
 
-    /// If the owner shortens a watched lease with `LOCK.RENEW`, the watchdog moves its next renewal forward so that the
+    /// If the owner shortens a watched lease with `LOCK.RENEW`, the watchdog renews earlier than planned, so that the
     /// lease does not expire.
     fn a_lease_that_its_owner_shortens_is_renewed_sooner(flavour) {
         let server = Server::start(flavour);
@@ -574,7 +574,8 @@ on_every_server! {
         let deadline = server.deadline("k");
         assert!(is_after(waiter(&server, "k").read().as_int(), deadline));
         assert_eq!(lost(&server), 0);
-        // Three connections watch the same lock. When one of them releases all its holds, all three watches end.
+        // Three connections each acquire one hold with `WATCHDOG`. The first connection then releases all three holds,
+        // and its last release stops the watchdog for all three connections.
         assert_eq!(server.call("LOCK.RELEASE k w"), 1);
         let mut clients = [(); 3].map(|()| server.raw());
         for client in &mut clients {
@@ -823,9 +824,9 @@ on_every_server! {
         }
     }
 
-    /// The watchdog does not renew while writes are paused or refused, and resumes afterwards. During `CLIENT PAUSE`, a
-    /// renewal would abort the server. A primary that refuses writes for lack of replicas must not renew either: a
-    /// failover may have replaced it, and the lease may have expired on the new primary.
+    /// The watchdog does not renew while writes are paused or refused, and resumes if the interruption is short. During
+    /// `CLIENT PAUSE`, a renewal would abort the server. A primary that refuses writes for lack of replicas must not
+    /// renew either: a failover may have replaced it, and the lease may have expired on the new primary.
     fn nothing_is_renewed_while_the_server_writes_nothing(flavour) {
         const LONGER: i64 = 3_000;
         for (halt, go_on) in HALTS {

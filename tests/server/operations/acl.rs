@@ -76,7 +76,7 @@ fn is_refused(flavour: Flavour, reply: &Reply) -> bool {
         || matches!(reply, Reply::Error(text) if text.contains("can't run under LOCK.GUARD"))
 }
 
-/// Runs `command` in a script, and converts a string reply into an error.
+/// Runs `command` in a script. The script returns an error as a string, so a string reply is converted to an error.
 fn in_script(client: &mut Raw, command: &Words) -> Reply {
     match client.call(scripted("pcall", command)) {
         Reply::Bulk(text) => Reply::Error(String::from_utf8_lossy(&text).into_owned()),
@@ -108,7 +108,7 @@ on_every_server! {
                 continue;
             }
             let reply = client.call(&command);
-            // The error of `EXEC` starts with `EXECABORT`, so search the whole text.
+            // Search the whole text for `NOPERM`, because the error for a denied `EXEC` starts with `EXECABORT`.
             let is_denied = matches!(&reply, Reply::Error(text) if text.contains("NOPERM "));
             assert!(is_denied, "{command}: {reply:?}");
         }
@@ -250,7 +250,8 @@ on_every_server! {
         for monitor in &mut monitors {
             assert_eq!(monitor.call("MONITOR"), "OK");
         }
-        // The first login fails, so that `ACL LOG` has an entry to check.
+        // The user `coordinator` does not exist yet, so the coordinator's login to the nodes fails. This gives
+        // `ACL LOG` an entry to check for the password.
         let mut shown = vec![ask(&quorum[0], "o")];
         assert_eq!(shown[0].error_code(), Some("NOQUORUM"));
         shown.push(quorum[0].call("LOCK.QINFO k"));
@@ -323,7 +324,7 @@ on_every_server! {
         assert_eq!(mode(&file), mode(&other) & 0o644);
         let asked = server.call("CONFIG GET quorum.password");
         assert_eq!(asked.items()[1].as_text(), SECRET);
-        // The password appears neither in `MONITOR` nor in any other file.
+        // The password appears neither in `MONITOR` nor in any file other than `server.conf`.
         assert!(!monitored(&server, &mut monitor).contains(SECRET));
         assert_eq!(files_with_secret(server.dir()), [""; 0]);
         let server = server.restart();
@@ -418,7 +419,7 @@ on_every_server! {
         assert_eq!(refused.error_code(), Some("QUEUEFULL"));
         // Free locks are still granted.
         assert!(other.call(("LOCK.ACQUIRE", "lock:2", "other", LONG, "BLOCK", 0)).as_int() > 0);
-        // The operator recovers by killing that user's connections.
+        // The operator makes room in the queues by killing the connections of `greedy`.
         assert!(server.call("CLIENT KILL USER greedy").as_int() >= 6);
         server.wait_for_blocked(0);
         other.send(("LOCK.ACQUIRE", "lock:1", "other", LONG, "BLOCK", 0));

@@ -1,5 +1,5 @@
-//! The procedures of `docs/install.md`: loading, upgrading and removing the module. Also covers configurations that
-//! prevent a server from starting, and how to repair them.
+//! Loading, upgrading and removing the module. Also covers configurations that prevent a server from starting, and how
+//! to repair them.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -14,7 +14,7 @@ use testkit::{
     wait_until,
 };
 
-/// The lines of the configuration file that are about the module.
+/// The `loadmodule` and `lock.*` lines of the configuration file in `dir`.
 fn module_lines(dir: &Path) -> Vec<String> {
     let file = fs::read_to_string(dir.join("server.conf")).unwrap();
     file.lines()
@@ -59,7 +59,8 @@ fn refusal(flavour: Flavour, stopped: &Stopped, arguments: &[&str]) -> String {
     log.lines().last().unwrap().to_owned()
 }
 
-/// The `sed` command in `docs/install.md`, without `sudo` and the file argument.
+/// The first `sed` command in `docs/install.md`, without `sudo` and the file argument. It removes the modules' lines
+/// from a configuration file.
 fn editing_command() -> String {
     let page = testkit::root().join("docs/install.md");
     let page = fs::read_to_string(page).unwrap();
@@ -185,7 +186,7 @@ on_every_server! {
             assert_eq!(server.call(("CONFIG", "SET", NAME, text)).error_code(), Some("ERR"), "{text}");
         }
         assert_eq!(server.call("CONFIG SET lock.max-keep 1k").error_code(), Some("ERR"));
-        // The size is written in bytes, because older releases cannot parse units.
+        // `CONFIG REWRITE` must write the size in bytes, because older releases cannot parse units.
         server.call("CONFIG REWRITE");
         assert_eq!(module_lines(server.dir())[1..], [format!("{NAME} \"536870912\"")]);
         assert_eq!(size(&server.restart(), NAME), "536870912");

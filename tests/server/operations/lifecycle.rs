@@ -22,7 +22,6 @@ fn fill(server: &Server) {
     );
 }
 
-/// Loads the module from this file.
 fn load(server: &Server, path: &Path) -> Reply {
     server.call(("MODULE", "LOAD", path.to_str().unwrap()))
 }
@@ -183,7 +182,7 @@ on_every_server! {
         assert_eq!(server.call("LOCK.RELEASE k o"), 1);
         let token = waiter.read().as_int();
         unload(&server);
-        // No keyspace or connection callback may run after the unload.
+        // Trigger keyspace and connection events. The server must not call the unloaded module for them.
         for command in ["SET a v PX 1", "DEL k", "EXPIRE a 0", "FLUSHALL", "SWAPDB 0 1"] {
             assert_eq!(server.call(command).error_code(), None, "{command}");
         }
@@ -346,7 +345,7 @@ on_every_server! {
         }
         let deadline = server.deadline("plain");
         assert_eq!(stream.writes(&server), [format!("PEXPIREAT plain {deadline}").as_str()]);
-        // The other locks and the module's queues are intact.
+        // The panics left the locks and the queue of `held` intact. `plain` is skipped because the test renewed it.
         for key in ["held", "twice", "hash"] {
             assert_eq!(server.snapshot().get(0, key), stored.get(0, key), "{key}");
         }

@@ -86,6 +86,7 @@ on_every_server! {
         assert!(server.call("LOCK.MACQUIRE 3 prey:1 k prey:2 o 50000").as_int() > 0);
         assert_eq!(server.call("EXISTS prey prey:1 k prey:2"), 1);
         // Releasing a lock in another library's hash format also triggers the other module's keyspace event handler.
+        // The server must survive that too.
         assert_eq!(server.call("HSET hash o 1"), 1);
         assert_eq!(server.call("LOCK.RELEASE hash o"), 1);
         assert_eq!(server.call("PING"), "PONG");
