@@ -13,7 +13,8 @@ impl Context<'_> {
     /// command without a user. The server applies no ACL rules to such a call.
     pub fn with_user<R>(self, look: impl FnOnce(&[u8]) -> R) -> R {
         // SAFETY: the context is valid and has no automatic memory management, so we own the returned string.
-        // `GetCurrentUserName` dereferences the user unchecked (redis#13619), so it is called only if there is one.
+        // `GetCurrentUserName` dereferences the user unchecked (redis#13619), so it is called only if the client has a
+        // user.
         let name = unsafe {
             let mut name = api!(RedisModule_GetClientUserNameById(
                 self.as_raw(),
@@ -56,7 +57,8 @@ impl Context<'_> {
         user == b"default" || with_acl_user(user, |_| OK).is_some()
     }
 
-    /// Whether an ACL user exists and is not `off`. Before Redis 7.0.6, only its existence can be checked.
+    /// Whether an ACL user exists and is not `off`. Before Redis 7.0.6, only its existence can be checked. The empty
+    /// name of an unrestricted caller counts as enabled.
     pub fn is_enabled(self, user: &[u8]) -> bool {
         // SAFETY: the server set the function pointer at load time, and `user` is valid during the closure. We own a
         // reference to the returned string.
@@ -69,7 +71,8 @@ impl Context<'_> {
         .unwrap_or(false)
     }
 
-    /// Whether an ACL user may write a key.
+    /// Whether an ACL user may both read and write `key`. False for an unknown user, and true for the empty name of an
+    /// unrestricted caller.
     pub fn may_write(self, user: &[u8], key: Str<'_>) -> bool {
         let flags = raw::REDISMODULE_CMD_KEY_ACCESS | raw::REDISMODULE_CMD_KEY_INSERT;
         Self::may_use(user, key, flags).unwrap_or(false)

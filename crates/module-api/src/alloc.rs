@@ -4,7 +4,7 @@ use redis_module::alloc::RedisAlloc;
 use std::alloc::{GlobalAlloc, Layout};
 use std::ptr;
 
-/// The alignment that the server's allocator guarantees, like any `malloc`.
+/// The largest alignment that `RedisAlloc` is trusted to provide: two words, as is usual for `malloc`.
 const SERVER_ALIGN: usize = 2 * size_of::<usize>();
 
 /// A global allocator backed by the server's. Some types need more alignment than the server provides. For those it

@@ -150,8 +150,8 @@ required! {
     RedisModule_ZsetScore,
 }
 
-/// Panics because the server lacks a function that should have been listed in `required!`. The callback's panic guard
-/// catches this.
+/// Panics because the server lacks a function that should have been listed in `required!`. The panic guard around the
+/// running callback catches the panic.
 #[expect(clippy::panic, reason = "the guard of every callback catches it")]
 #[cold]
 pub(crate) fn missing(name: &'static str) -> ! {

@@ -1,8 +1,8 @@
 //! Blocked clients.
 //!
 //! A blocked client's handle must be returned to the server exactly once, even after a disconnect. [`Blocked`] ensures
-//! that. Modules track timeouts themselves: several server versions lose the reply, or crash, if their own timeout
-//! fires in the event loop iteration in which the module unblocks the client.
+//! that. The module must track timeouts itself. Several server versions lose the reply, or crash, if the server's
+//! timeout fires in the event loop iteration in which the module unblocks the client.
 
 use super::api::{OK, api};
 use super::command::INTERNAL;
@@ -17,7 +17,7 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::ptr::{self, NonNull};
 
-/// A blocked client. Dropping it without a reply sends an internal error.
+/// A blocked client. If this is dropped without a call of `answer` or `release`, the client gets an internal error.
 pub struct Blocked<M: Module> {
     /// `None` once the handle has been returned to the server.
     raw: Option<NonNull<raw::RedisModuleBlockedClient>>,
@@ -28,10 +28,10 @@ pub struct Blocked<M: Module> {
 struct Sent<M: Module>(Option<M::Message>);
 
 impl<M: Module> Blocked<M> {
-    /// Blocks the current command's client. Returns `None` if the server refused, in which case it has already sent an
-    /// error.
+    /// Blocks the current command's client. Returns `None` if the server returns no handle.
     ///
-    /// Call it only if [`Context::may_block`] is true.
+    /// Call it only if [`Context::may_block`] is true. In a transaction or a script, the server sends the client an
+    /// error instead of blocking it, but may still return a handle.
     pub fn new(ctx: Context<'_>) -> Option<Self> {
         // SAFETY: this is a command's context, and the callbacks have the expected signatures. With a timeout of 0,
         // only `CLIENT UNBLOCK` invokes the timeout callback.

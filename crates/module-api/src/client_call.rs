@@ -22,8 +22,8 @@ pub enum Called {
     Failed(String),
     /// The command failed without an error message. The caller must still reply.
     Unanswered,
-    /// The command was not run. It might block, so it may run only inside a script, where blocking is forbidden, and no
-    /// script could be started. The caller must still reply.
+    /// The command was not run, because it might block. Running it inside a script would have prevented blocking, but
+    /// no script could be started. The caller must still reply.
     MayBlock,
 }
 
@@ -44,8 +44,8 @@ impl<'c> Context<'c> {
     /// server does not reveal the connection behind it.
     pub fn has_connection(self) -> bool {
         // Some servers list internal clients among the connections, so finding the client id does not prove that there
-        // is a connection. Check for signs of an internal client too. One is `DENY_BLOCKING` outside a transaction,
-        // since the server sets that flag for calls from modules.
+        // is a connection. So also rule out scripts, commands run by `answer_by`, and calls from other modules. A call
+        // from a module is recognized by the `DENY_BLOCKING` flag outside a transaction.
         let is_internal = self.is_in_script()
             || IS_RUNNING.0.get()
             || self.has_flag(raw::REDISMODULE_CTX_FLAGS_DENY_BLOCKING) && !self.is_in_transaction();
@@ -98,8 +98,8 @@ impl<'c> Context<'c> {
         // SAFETY: this is a command's context, and `v` gets that command's remaining arguments. The reply is sent
         // before it is freed.
         //
-        // Flags: `!` replicates, `0` uses the client's protocol, `C` checks its ACL, `S` and `M` apply the checks for
-        // scripts and memory, and `E` returns refusals as error replies.
+        // Flags: `!` replicates, `0` uses the client's protocol, `C` checks its ACL, `S` refuses commands that a script
+        // could not run, `M` enforces `maxmemory`, and `E` returns refusals as error replies.
         unsafe {
             let reply = api!(RedisModule_Call(
                 self.as_raw(),
@@ -137,8 +137,9 @@ impl<'c> Context<'c> {
         in_script(self, answer).unwrap_or(Called::MayBlock)
     }
 
-    /// Retrieves an error that Valkey deferred in the previous call. It stays buffered in the internal client, and
-    /// would leak into that client's next reply. A `PING` reuses the same client, and so returns the error.
+    /// Retrieves an error that Valkey deferred in the previous call. The error stays buffered in the internal client
+    /// that `RM_Call` uses, and would leak into that client's next reply. A `PING` reuses the same client, and so
+    /// returns the error.
     fn deferred_error(self) -> Option<String> {
         match call(self, c"PING", c"0", &[]) {
             Value::Error(text, _) => Some(String::from_utf8_lossy(&text).into_owned()),

@@ -9,9 +9,9 @@ use redis_module::raw;
 use std::ffi::c_char;
 use std::{ptr, slice};
 
-/// The type number of this module's cluster bus messages. The server can tell modules apart on the bus only if their
-/// names have exactly nine characters, and all other modules share one set of type numbers. A high number makes a
-/// collision unlikely.
+/// The type number of this module's cluster bus messages. The server derives a module's id on the bus from its name,
+/// which works only for names of exactly nine characters. Modules with other names, including this one, share one id
+/// and so one set of type numbers. A high number makes a collision unlikely.
 const MESSAGE_TYPE: u8 = 0xd7;
 
 const NODE_ID_LEN: usize = 40;

@@ -17,7 +17,7 @@ use std::marker::PhantomData;
 pub trait Command<M: Module> {
     const SPEC: &'static Spec;
 
-    /// Runs the command. It must validate before it writes, so that an error leaves the data unchanged.
+    /// Runs the command. It must validate its arguments before it writes, because an error does not undo writes.
     fn run(ctx: Context<'_>, args: Args<'_>, module: &mut M) -> Result<Reply, M::Error>;
 }
 
@@ -67,8 +67,8 @@ unsafe extern "C" fn handle<M: Module, C: Command<M>>(
         }
         is_answered = true;
         match outcome {
-            // `answer` runs only now that the state is released, because it may re-enter this module through a command
-            // or a keyspace event.
+            // `answer` may re-enter this module through a command or a keyspace event, so it must run here, after the
+            // state has been released.
             Some(Ok(Reply::After(answer))) => answer(ctx, args),
             Some(Ok(reply)) => send(ctx, reply),
             Some(Err(error)) => send_error(ctx, &error),

@@ -1,4 +1,4 @@
-//! The context that the server passes to every callback.
+//! The context that the server passes to commands and most other callbacks.
 
 use super::api::api;
 use redis_module::raw;

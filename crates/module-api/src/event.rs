@@ -1,7 +1,7 @@
 //! Subscriptions to keyspace notifications and server events.
 //!
-//! These callbacks must not write. A module records what changed, and schedules its timer to act right after the
-//! current command.
+//! The handlers of these events must not write to keys. A module records what changed, and schedules its timer to act
+//! right after the current command.
 
 use super::api::{OK, api, is_valkey};
 use super::context::Context;
@@ -22,7 +22,7 @@ use std::mem;
 pub enum Topic {
     /// Client disconnects.
     Clients,
-    /// The server's cron, which runs `hz` times a second. Every module is subscribed at load time.
+    /// The server's cron, which runs `hz` times a second. This crate subscribes to it when the module is loaded.
     Cron,
     /// Each iteration of the event loop.
     EventLoop,
@@ -34,7 +34,7 @@ pub enum Topic {
     Keys,
     /// The start and end of loading an RDB or AOF.
     Loading,
-    /// Another module being loaded.
+    /// A module being loaded.
     Modules,
     /// This replica's link to its primary.
     PrimaryLink,
@@ -98,7 +98,7 @@ impl Context<'_> {
         }
     }
 
-    /// Unsubscribes from a topic.
+    /// Unsubscribes from a topic, if the server supports that. See `Topic::can_be_ignored`.
     fn ignore<M: Module>(self, topic: Topic) {
         let Topic::KeyEvents(classes) = topic else {
             self.subscribe(topic, None);
@@ -185,7 +185,7 @@ unsafe extern "C" fn on_keyspace_event<M: Module>(
     OK
 }
 
-/// Decodes a server event. Returns `None` for events that modules do not need.
+/// Decodes a server event. Returns `None` for events that have no `Event` variant.
 ///
 /// # Safety
 /// `data` must be the payload that the server passed with this event.
@@ -315,7 +315,8 @@ impl Subscription {
         self.is_active && self.topics.iter().all(|topic| topic.can_be_ignored())
     }
 
-    /// Unsubscribes. Must not be called from [`Module::on_event`], while the server is iterating over its subscribers.
+    /// Unsubscribes. Must not be called from [`Module::on_event`], because the server is then iterating over its
+    /// subscribers.
     pub fn stop<M: Module>(&mut self, ctx: Context<'_>) {
         self.is_active = false;
         for topic in self.topics {

@@ -1,9 +1,9 @@
 //! Runs code while the server considers a script to be running.
 //!
-//! A command that blocks inside `RM_Call` crashes the server. Only in a transaction or a script does the server refuse
-//! to block, and other modules then work synchronously instead of on a thread. A module cannot start a transaction, but
-//! it can start a script. Our script sends one `PING`, and a command filter runs the work when it sees that command. So
-//! no argument or reply passes through Lua.
+//! A command that blocks inside a plain `RM_Call` crashes the server. In a transaction or a script the server refuses
+//! to block, and well-behaved modules then work synchronously instead of on a thread. A module cannot start a
+//! transaction, but it can start a script. Our script sends one `PING`, and a command filter runs the work when it sees
+//! that command. So no argument or reply passes through Lua.
 
 use super::api::is_valkey;
 use super::call::call;
@@ -23,7 +23,8 @@ const SCRIPT: &[u8] = b"return redis.pcall('PING')";
 static WORK: MainThread<Cell<Option<NonNull<()>>>> = MainThread(Cell::new(None));
 
 /// Runs `work` inside the current script, or inside a new one. Returns `None` if no script can be started. In a
-/// transaction, call it only if a script is already running.
+/// transaction, call this only if a script is already running. Otherwise the command filter, which does not tell a
+/// transaction from a script, would run `work` before the new script has started.
 pub(crate) fn in_script<R>(ctx: Context<'_>, work: impl Fn() -> R) -> Option<R> {
     let mut filter = Filter::default();
     filter.start::<Script>(ctx);
@@ -62,8 +63,9 @@ impl Listener for Script {
     }
 }
 
-/// Whether this server would crash if a module called `command` while a script is running. Returns false for all other
-/// commands, even those that a script itself is not allowed to call.
+/// Whether `command` is known to crash this server when a module calls it while a script is running. False for commands
+/// that are merely forbidden in scripts. Commands that start a nested script are not covered here: the caller checks
+/// for those.
 fn breaks_script(command: Incoming<'_>) -> bool {
     let is = |name: &[u8], subcommands: &[&[u8]]| {
         command.is(name) && subcommands.iter().any(|word| command.has(1, word))

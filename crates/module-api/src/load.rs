@@ -15,8 +15,8 @@ use super::{info, settings};
 use redis_module::raw;
 use std::ffi::c_int;
 
-/// Disables the implicit "modified" signal, so that merely opening a key does not invalidate `WATCH`. [`super::key`]
-/// signals real writes.
+/// Disables the implicit "modified" signal, so that merely opening a key for writing does not invalidate `WATCH`.
+/// [`super::key`] signals real writes.
 const OPTIONS: c_int = raw::REDISMODULE_OPTION_NO_IMPLICIT_SIGNAL_MODIFIED.cast_signed();
 
 /// `VALKEYMODULE_OPTIONS_HANDLE_ATOMIC_SLOT_MIGRATION`, which allows atomic slot migrations while this module is
@@ -147,7 +147,8 @@ fn load<M: Module>(ctx: Context<'_>, mut args: Args<'_>) -> Result<(), String> {
         register(ctx, M::CATEGORY, entry.spec, entry.since, entry.handler)?;
     }
     info::register::<M>(ctx)?;
-    // Every module needs the cron event, on which its timer is rearmed if late, or stopped if unneeded.
+    // The module's timer depends on the cron event: each tick rearms the timer if it is late, and stops it if no work
+    // is scheduled.
     if !ctx.listen::<M>(Topic::Cron) {
         return Err("can't subscribe to the server's cron event".to_owned());
     }

@@ -15,8 +15,8 @@ use std::os::fd::RawFd;
 
 /// A server module. The implementing type holds its state, and [`module!`](crate::module!) exports it.
 ///
-/// All methods run on the server's main thread. Some return whether the timer must be rescheduled; returning true
-/// needlessly is harmless.
+/// All methods run under the server's global lock, normally on its main thread. Some return whether the timer must be
+/// rescheduled; returning true needlessly is harmless.
 pub trait Module: Default + Stated {
     /// The name in `MODULE LIST` and `INFO`, and the prefix of the module's settings.
     const NAME: &'static CStr;
@@ -48,19 +48,19 @@ pub trait Module: Default + Stated {
         true
     }
 
-    /// Returns when the timer should next fire. It is called after every command or event that may have scheduled work,
-    /// so a module can also start its event subscriptions here.
+    /// Returns when the timer should next fire. It is called after each of the module's commands, and after events that
+    /// may have scheduled work, so a module can also start its event subscriptions here.
     fn next_wakeup(&mut self, ctx: Context<'_>) -> Wakeup;
 
-    /// Runs the work that is due when the timer fires. Returns false if the server refuses writes, in which case
-    /// `on_timer` is called again soon.
+    /// Runs the work that is due when the timer fires. Returns false if some work must wait because the server refuses
+    /// writes. The timer then retries after a short delay instead of at once.
     fn on_timer(&mut self, ctx: Context<'_>) -> bool;
 
-    /// Handles a subscribed server event, and must not write. Returns whether to reschedule the timer.
+    /// Handles a subscribed server event. It must not write to keys. Returns whether to reschedule the timer.
     fn on_event(&mut self, ctx: Context<'_>, event: Event<'_>) -> bool;
 
-    /// Handles a keyspace notification caused outside this module, and must not write. Returns whether to reschedule
-    /// the timer.
+    /// Handles a keyspace notification caused outside this module. It must not write to keys. Returns whether to
+    /// reschedule the timer.
     fn on_key_event(&mut self, _ctx: Context<'_>, _event: &CStr, _key: Str<'_>) -> bool {
         false
     }
@@ -69,8 +69,8 @@ pub trait Module: Default + Stated {
     /// [`SyncRequests`](crate::SyncRequests).
     fn on_sync_request(&mut self, _id: &[u8], _offset: &[u8]) {}
 
-    /// Called for each incoming command while a [`Filter`](crate::Filter) is listening, except while a script or a
-    /// transaction is running.
+    /// Called for each incoming command while a [`Filter`](crate::Filter) is listening, except while a script, a
+    /// transaction, or another method of this module is running.
     fn on_command(&mut self, _command: Incoming<'_>) {}
 
     /// Called when a descriptor registered with [`EventLoop::watch`](crate::EventLoop::watch) is ready.
@@ -82,8 +82,8 @@ pub trait Module: Default + Stated {
     /// Called when the server has sent or discarded a blocked client's reply. Returns whether to reschedule the timer.
     fn on_answered(&mut self, ctx: Context<'_>, message: Self::Message) -> bool;
 
-    /// Called when a blocked client disconnects or gets `CLIENT UNBLOCK`. In the second case, the returned reply is
-    /// sent.
+    /// Called when a blocked client disconnects or gets `CLIENT UNBLOCK`. The returned reply is sent only for
+    /// `CLIENT UNBLOCK` without `ERROR`.
     fn on_client_gone(&mut self, handle: Handle) -> Reply;
 
     /// The fields of the module's `INFO` section. The server prefixes each with the module's name.
@@ -207,7 +207,7 @@ pub enum Event<'e> {
         /// Whether the server is starting to load an AOF.
         begins_aof: bool,
     },
-    /// Another module was loaded.
+    /// A module was loaded. This module gets the event for its own load too, if it subscribed while loading.
     ModuleLoaded,
     /// This replica is in sync with its primary.
     PrimaryLinkUp,

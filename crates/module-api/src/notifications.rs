@@ -58,7 +58,7 @@ enum Notification {
 static PENDING: MainThread<RefCell<VecDeque<Notification>>> =
     MainThread(RefCell::new(VecDeque::new()));
 
-/// The name of the event that is being sent.
+/// The name of the keyspace event that is being sent, or null. `is_own` uses it to recognize this module's events.
 static SENDING: MainThread<Cell<*const c_char>> = MainThread(Cell::new(ptr::null()));
 
 /// Queues a keyspace notification.
@@ -78,12 +78,14 @@ pub(crate) fn queue_event(db: i32, key: Str<'_>, class: EventClass, event: &'sta
 }
 
 impl Context<'_> {
-    /// Queues a module-specific keyspace notification, to be sent when the current handler returns.
+    /// Queues a module-specific keyspace notification, to be sent at the end of the module's current or next command or
+    /// timer callback.
     pub fn notify_later(self, db: i32, key: &[u8], event: &'static CStr) {
         queue_event(db, OwnedStr::new(key).as_str(), EventClass::Module, event);
     }
 
-    /// Queues a Pub/Sub message, to be published after the current handler returns.
+    /// Queues a Pub/Sub message, to be published at the end of the module's current or next command or timer callback.
+    /// Before Redis 7.2, a message queued in a transaction waits until the transaction is over.
     pub fn publish_later(self, channel: &[u8], message: &[u8]) {
         let notification = Notification::Message(OwnedStr::new(channel), OwnedStr::new(message));
         PENDING.0.borrow_mut().push_back(notification);

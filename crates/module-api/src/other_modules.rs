@@ -1,7 +1,7 @@
 //! Other modules in the same server: whether one is loaded, and its settings.
 //!
-//! Settings are shared through a function, not through `CONFIG`: operators disable that command, and a password in its
-//! arguments can end up in the slow log.
+//! Settings are shared through a function, not through `CONFIG`: operators may disable that command, and a password in
+//! its arguments can end up in the slow log.
 
 use super::api::{OK, api};
 use super::context::Context;
@@ -40,7 +40,8 @@ impl<'c> Context<'c> {
     /// own settings.
     pub fn share_settings<M: Module>(self) -> bool {
         let function = access::<M> as Access as *mut c_void;
-        // SAFETY: the context is valid, and the name is static. The server forgets both when the module is unloaded.
+        // SAFETY: the context is valid, and the name is static. The server removes the export when the module is
+        // unloaded.
         unsafe {
             api!(RedisModule_ExportSharedAPI(
                 self.as_raw(),

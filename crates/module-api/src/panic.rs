@@ -1,7 +1,8 @@
 //! Keeps panics from unwinding into C.
 //!
-//! Such a panic would crash the server. [`guard`] catches it, and a custom hook logs its location. The default hook
-//! would print a backtrace, for which libc allocates memory that some server builds cannot free.
+//! A panic that reached the server's C code would crash it. [`guard`] catches the panic, and a custom hook logs its
+//! location. The default hook would print a backtrace, for which libc allocates memory that some server builds cannot
+//! free.
 
 use super::log::warn;
 use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
@@ -13,7 +14,7 @@ pub(crate) fn guard<R>(callback: impl FnOnce() -> R) -> Option<R> {
     catch_unwind(AssertUnwindSafe(callback)).ok()
 }
 
-/// Sends the message of a panic to the server's log.
+/// Installs a panic hook that writes the panic's message and location to the server's log.
 pub(crate) fn install_hook(title: &'static str) {
     set_hook(Box::new(move |panic| {
         let line = format!("{title}: a bug, the command is given up: {panic}");

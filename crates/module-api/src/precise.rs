@@ -85,7 +85,7 @@ mod linux {
         }
 
         /// The detached context, for creating and stopping server timers. It must not be used to write keys, because
-        /// those writes would not be replicated.
+        /// the server does not replicate such writes when the event loop callback returns.
         pub(crate) fn context(&self) -> Option<Context<'_>> {
             // SAFETY: the server made the context for this module, and it is freed with `self`.
             unsafe { Context::from_raw(self.context.as_ptr()) }

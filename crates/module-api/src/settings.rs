@@ -1,7 +1,7 @@
 //! Module settings, which are read and set by `CONFIG` and the configuration file as `<module>.<name>`.
 //!
-//! Numeric settings are also accepted as load arguments, without the prefix. One whose name ends in `-memory` is a
-//! size, and may have a unit, as in `64mb`.
+//! Numeric settings are also accepted as load arguments, without the prefix. A numeric setting whose name ends in
+//! `-memory` is a size, and may have a unit, as in `64mb`.
 
 use super::api::{ERR, OK, api};
 use super::args::Args;
@@ -200,7 +200,7 @@ fn add<M: Module>(ctx: Context<'_>, setting: &'static Setting<M>, given: Option<
     }
 }
 
-/// Lists the numeric settings and their values, for the log.
+/// Lists the numeric settings that are not deprecated, with their values, for the log.
 pub(crate) fn describe<M: Module>(module: &mut M) -> String {
     let numbers = M::SETTINGS.iter().filter_map(|setting| {
         let SettingValue::Number { field, .. } = setting.value else {
@@ -213,7 +213,7 @@ pub(crate) fn describe<M: Module>(module: &mut M) -> String {
 }
 
 /// Calls `f` with the `Setting` that `data` points to, and the module's state. Returns `None` if the state is already
-/// borrowed.
+/// borrowed, or if `f` panics or returns `None`.
 ///
 /// # Safety
 /// `data` must be the pointer that [`add`] registered.
@@ -261,7 +261,8 @@ unsafe extern "C" fn set_number<M: Module>(
     done.unwrap_or(ERR)
 }
 
-/// The getter callback for string settings. The result is kept until the next call, so that the server can copy it.
+/// The getter callback for string and size settings. The result is kept until the next call, so that the server can
+/// copy it.
 unsafe extern "C" fn get_text<M: Module>(
     _name: *const c_char,
     data: *mut c_void,

@@ -25,8 +25,9 @@ pub struct Spec {
 
 /// Which arguments of a command are keys, and how it accesses them.
 ///
-/// Never use the `getkeys-api` flag instead: servers with I/O threads then call the module off the main thread, and
-/// crash. A cluster checks only the first key's slot, so a command must check the others itself.
+/// Do not declare keys with the `getkeys-api` command flag: newer servers with I/O threads then call the module off the
+/// main thread, and crash. Without that flag a cluster checks only the first key's slot, so a command must check the
+/// slots of its other keys itself.
 #[derive(Clone, Copy)]
 pub enum KeySpec {
     None,

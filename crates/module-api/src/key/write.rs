@@ -1,7 +1,7 @@
 //! Write access to keys.
 //!
-//! Each write has all effects of the equivalent Redis command. It changes the key, replicates that command with
-//! absolute times, invalidates `WATCH`, and queues the command's keyspace notifications.
+//! Each write imitates the equivalent Redis command. It changes the key, replicates that command with absolute times,
+//! invalidates `WATCH`, and queues the command's keyspace notifications.
 
 use super::{Kind, OpenKey, READ_WRITE};
 use crate::api::api;
@@ -25,7 +25,7 @@ impl<'c> Key<'c> {
         Self(OpenKey::open(ctx, db, name, READ_WRITE))
     }
 
-    /// Writes a string that is not empty, like `SET key value PXAT deadline`.
+    /// Writes a string, like `SET key value [PXAT deadline]`. `bytes` must not be empty.
     pub fn set(&mut self, bytes: &[u8], deadline: Option<i64>) {
         let before = match self.kind() {
             Some(Kind::String) => self.deadline(),
@@ -78,7 +78,8 @@ impl<'c> Key<'c> {
 
     /// Overwrites a string value in place, or creates it.
     ///
-    /// `StringSet` would reallocate the value, and the next `StringDMA` would do so again.
+    /// This avoids `StringSet`, which replaces the value with a newly allocated one. If that value is short, the next
+    /// read through `StringDMA` would reallocate it again.
     fn fill(&mut self, bytes: &[u8]) {
         let mut len = 0;
         // SAFETY: the handle is open for writing, and the key is a string or empty. The server returns an unshared
@@ -169,7 +170,8 @@ impl<'c> Key<'c> {
         self.written(EventClass::SortedSet, c"zadd");
     }
 
-    /// Removes members of a sorted set, like `ZREM key member ...`.
+    /// Removes members of a sorted set, like `ZREM key member ...`. Unlike `ZREM`, it sends no `del` notification if
+    /// the set becomes empty.
     pub fn remove_members<M: AsRef<[u8]>>(&mut self, members: &[M]) {
         let words = members.iter().map(|member| OwnedStr::new(member.as_ref()));
         let words: Vec<OwnedStr> = words.collect();

@@ -63,13 +63,14 @@ enum Pending {
     SnapshotOnly { client: u64 },
 }
 
-/// Tracks replication handshakes. The methods take a `calls` function that reads a command's current statistics.
+/// Tracks replication handshakes. `note` and `settle` take a `calls` function that reads a command's current counters
+/// from `INFO commandstats`.
 #[derive(Debug)]
 pub(super) struct Handshakes {
     /// The handshake command whose outcome is not known yet, with its `INFO commandstats` counters from before it ran.
     pending: Option<(Pending, Calls)>,
-    /// Connections that sent `REPLCONF rdb-only 1`, and whether the server accepted that. Both `redis-cli --rdb` and a
-    /// dual-channel full resync open such a connection.
+    /// Connections that sent `REPLCONF rdb-only 1`, by client id. The value is true if the server is known to have
+    /// accepted the option. Both `redis-cli --rdb` and a dual-channel full resync open such a connection.
     snapshot_clients: BTreeMap<u64, bool>,
 }
 
@@ -103,8 +104,8 @@ impl Handshakes {
 
     fn sync(&self, command: Command, arguments: &[&[u8]], client: Option<u64>) -> Option<Pending> {
         // A connection that sent `REPLCONF rdb-only 1` is not a replica if the server accepted that option
-        // (`has_agreed`). If the ACL denied the option and the connection goes on to send `SYNC`, it is not a replica
-        // either: backup tools do that, but real replicas never do.
+        // (`has_agreed`). For `SYNC` it is enough to have sent the option, because a backup tool's ACL user may lack
+        // the permission for `REPLCONF`. A real replica does not go on to `SYNC` after the option was denied.
         let has_agreed = client.and_then(|client| self.snapshot_clients.get(&client));
         if has_agreed.is_some_and(|&has_agreed| has_agreed || command == Command::Sync) {
             return None;

@@ -36,14 +36,14 @@ impl Context<'_> {
 }
 
 /// Reports replicas' `PSYNC` and `SYNC` requests to [`Module::on_sync_request`]. It uses a [`Filter`], because no event
-/// or statistic reveals the position that a replica requests.
+/// or statistic reveals the replication id and offset that a replica requests. On Redis 7.0, `SYNC` is not reported.
 #[derive(Debug, Default)]
 pub struct SyncRequests(Filter);
 
 impl SyncRequests {
-    /// Reports the latest `PSYNC` or `SYNC` to `module`, unless the server refused it or it was already reported. The
-    /// filter cannot report a request at once, because it sees the request before it runs. Call this before any
-    /// decision that depends on sync requests.
+    /// Reports the latest `PSYNC` or `SYNC` to `module`, unless the server refused it, it only fetches a snapshot, or
+    /// it was already reported. The filter cannot report a request at once, because it sees the request before it runs.
+    /// Call this before any decision that depends on sync requests.
     pub fn flush(module: &mut impl Module) {
         let request = HANDSHAKES.0.borrow_mut().settle(calls);
         report(module, request);
