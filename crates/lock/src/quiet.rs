@@ -1,7 +1,7 @@
 //! The quiet time: a server that may have lost locks grants none until their leases have expired.
 //!
-//! A primary that stalled may have been replaced meanwhile. It also grants nothing until it has had time to check its
-//! replicas.
+//! Grants are also paused after a stall, in which the process did not run for over 2 seconds. A failover may have
+//! replaced the primary meanwhile, so it needs time to check that its replicas still follow it.
 //!
 //! The quiet time runs on this server's monotonic clock, but the leases ran on other clocks. So it is extended by 1 %
 //! for clock drift, and by 2 ms for the precision of leases.
@@ -11,8 +11,8 @@ use super::time::{MonotonicMillis, Now, UnixMicros};
 use std::mem;
 
 /// If two heartbeats are more than this many microseconds apart, the server has stalled. Causes include a paused
-/// process, a live migration and memory pressure. Shorter gaps are harmless, since Sentinels need longer to replace a
-/// primary.
+/// process, a live migration and memory pressure. Shorter gaps are ignored, on the assumption that a failover takes
+/// longer.
 pub(crate) const STALL_US: u64 = 2_000_000;
 
 /// How long grants are paused after a stall, so that the server can notice if its replicas have left. It checks them
@@ -36,7 +36,8 @@ pub struct Quiet {
     /// The length of a pause on grants whose countdown is waiting for [`resume`](Self::resume), or 0 if there is no
     /// such pause.
     suspended_ms: u64,
-    /// The time of the last heartbeat, on the wall clock because leases expire by that clock.
+    /// The time of the last heartbeat, or `None` if stalls are ignored. Stalls are measured on the wall clock, because
+    /// leases expire by that clock.
     worked_at: Option<UnixMicros>,
     /// When the pause after the last stall ends.
     recovering_until: Option<MonotonicMillis>,
@@ -46,8 +47,8 @@ pub struct Quiet {
 }
 
 impl Quiet {
-    /// Records that the server is running, and pauses grants if it has just stalled. Call it several times a second.
-    /// Stalls are ignored unless a failover could replace this server.
+    /// Records that the server is running, and pauses grants if it has just stalled. Call it several times a second. If
+    /// `is_replaceable` is false, a stall between this call and the next is ignored.
     pub fn heartbeat(&mut self, is_replaceable: bool, now: Now) {
         if self.has_stalled(now) {
             let end = now
@@ -66,7 +67,8 @@ impl Quiet {
         self.has_stalled(now) || Some(now.monotonic.as_millis()) < self.recovering_until
     }
 
-    /// Whether the server's replica count cannot be trusted, in which case no lease may be extended.
+    /// Whether the replicas have yet to confirm that they still follow this primary, or the server has stalled since
+    /// the last heartbeat. No lease may be extended then.
     pub fn is_unconfirmed(self, now: Now) -> bool {
         self.doubt == Some(Doubt::Unconfirmed) || self.has_stalled(now)
     }
@@ -93,9 +95,9 @@ impl Quiet {
         self.suspended_ms = 0;
     }
 
-    /// Pauses grants for long enough that leases of up to `ms` milliseconds expire, but does not start the countdown
-    /// until [`resume`](Self::resume) is called. The countdown must wait until this server has enough replicas, because
-    /// until then they may still follow the old primary, which could keep granting new leases.
+    /// Pauses grants for long enough that leases of up to `ms` milliseconds expire. The countdown starts only when
+    /// [`resume`](Self::resume) is called, once this server has enough replicas. Until then the replicas may still
+    /// follow the old primary, which could keep granting leases.
     pub fn begin_suspended(&mut self, ms: u64) {
         self.until = None;
         self.suspended_ms = with_drift(ms);
@@ -157,7 +159,7 @@ impl Quiet {
     }
 }
 
-/// Adds the margin for clock drift and for the precision of leases.
+/// Adds a safety margin to `ms`: 1 % for clock drift, and 2 ms for the precision of leases.
 pub(crate) fn with_drift(ms: u64) -> u64 {
     ms.saturating_add(ms / 100 + 2)
 }
@@ -205,7 +207,8 @@ impl MaxTtl {
         }
     }
 
-    /// The longest TTL that a currently held lock can have, in milliseconds, or 0 if there is no limit.
+    /// The highest limit under which a current lease may have been granted, in milliseconds, or 0 if there is no limit
+    /// now. Leases that were granted while there was no limit can be longer.
     pub fn longest(self, now: MonotonicMillis) -> u64 {
         match self.former(now) {
             Some((ms, _)) if self.ms > 0 => ms.max(self.ms),

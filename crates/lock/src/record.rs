@@ -5,13 +5,13 @@
 //! lk1r:<token>:<holds>:<length of request>:<request>:<owner>
 //! ```
 //!
-//! Numbers are decimal, without sign or leading zeros, so a record can be written in one way only.
-//! The owner comes last because it may contain any byte. So may the request, whose length therefore
-//! precedes it. Without a request and with fewer than a hundred holds, a record is at most 24 bytes
-//! longer than its owner. The deadline is that of the key.
+//! Numbers are decimal, without sign or leading zeros, so each record has one encoding. The owner and the request id
+//! may contain any byte, so the owner comes last and the request id has a length prefix. Without a request id and with
+//! fewer than 100 holds, a record is at most 24 bytes longer than its owner. The lease's deadline is stored as the
+//! key's expiry time.
 //!
-//! `lk1` is the version of this layout. Any other bytes were written by other software, and count
-//! as a plain lock.
+//! `lk1` is the version of this layout. A string in any other format is treated as a lock that other software wrote,
+//! with the whole value as its owner.
 
 use super::fence::Token;
 use smallvec::SmallVec;
@@ -33,7 +33,7 @@ pub const MAX_HOLDS: u64 = u32::MAX as u64;
 const MAX_DIGITS: usize = 19;
 
 /// The bytes of a record, or of a member of a shared lock's sorted set. Up to 128 bytes are stored without allocating,
-/// which covers an owner of 100 bytes if there is no request id.
+/// which covers an owner of about 100 bytes if there is no request id.
 pub type Encoded = SmallVec<[u8; 128]>;
 
 /// The name of a lock's holder: 1..=[`MAX_OWNER_LEN`] arbitrary bytes.

@@ -50,8 +50,8 @@ pub enum Refusal {
     /// Like `Moved`, but the slot is still migrating.
     #[error("ASK {0}")]
     Ask(String),
-    /// The slot of a multi-key request is migrating, and only some of the keys may have moved. Cluster clients retry on
-    /// `TRYAGAIN`.
+    /// The slot of a multi-key request is migrating, so its keys may be split between two nodes. Cluster clients retry
+    /// on `TRYAGAIN`.
     #[error("TRYAGAIN some of these locks are moving to another server")]
     TryAgain,
     #[error("UNBLOCKED this server is a replica now, retry on the new primary")]

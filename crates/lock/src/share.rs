@@ -8,9 +8,9 @@
 //! r:<length of request>:<request>:<owner>  -token  if the grant was asked for with a request id
 //! ```
 //!
-//! Deadlines are positive, tokens are negative, and the marker is zero. So the expired shares form one score range, and
-//! the members of one token form another. Both are found in O(log n). An owner has at most one share, and the key
-//! expires at the latest deadline.
+//! Deadlines have positive scores, tokens have negative scores, and the marker's score is zero. So a range query by
+//! score finds the expired shares, or the members with a given token, in O(log n). An owner has at most one share, and
+//! the key expires at the latest deadline.
 //!
 //! `lk1s` names the version of this layout. A set without it is not a lock, and is never modified.
 
@@ -84,7 +84,7 @@ fn parse_request(member: &[u8]) -> Option<(RequestId<'_>, Owner<'_>)> {
     Some((request, Owner::new(owner)?))
 }
 
-/// The score of a token.
+/// Converts a token to its sorted set score, which is the token negated.
 pub fn score_of_token(token: Token) -> i64 {
     -i64::try_from(token.get()).unwrap_or(i64::MAX)
 }
@@ -97,8 +97,8 @@ pub fn token_of_score(score: f64) -> Option<Token> {
 
 /// Converts a score to a deadline. `None` if it is out of range.
 ///
-/// A fractional score, which can only come from a manual edit, is truncated. Rejecting it would hide all shares with
-/// later deadlines.
+/// A fractional score, which can only come from a manual edit, is truncated. Shares are read in order of deadline, so
+/// rejecting such a score would also hide the shares after it.
 pub fn deadline_of_score(score: f64) -> Option<Deadline> {
     let value = whole(score.trunc())?;
     (1..=MAX_DEADLINE.0)

@@ -24,18 +24,18 @@ pub struct Stats {
     pub renewals: u64,
     /// Renewals answered with 0 or -1.
     pub stale_renewals: u64,
-    /// Renewals and releases that failed although they named a token that the owner had not released. Each means that
-    /// an owner lost its lock.
+    /// Failed renewals and releases that named a token, unless the owner is known to have released that token. Such a
+    /// failure usually means that the owner lost its lock.
     pub lost_leases: u64,
-    /// Locks passed from a holder to a waiter, for whatever reason.
+    /// Locks granted to a waiter, for example after a release or an expiry.
     pub handovers: u64,
-    /// Leases that expired while somebody waited.
+    /// Locks granted to a waiter after the previous lease expired.
     pub expiries: u64,
     /// Waits that timed out, including `QUEUE` requests that were not retried in time.
     pub timeouts: u64,
     /// Requests refused because they would have closed a cycle of waits.
     pub deadlocks: u64,
-    /// Requests refused because a queue was full.
+    /// Requests refused with `QUEUEFULL`, because a limit on waiters was reached.
     pub queue_full: u64,
     /// Grants whose client disconnected before the reply.
     pub undelivered: u64,
@@ -59,7 +59,7 @@ pub struct Stats {
     pub waits: WaitTimes,
 }
 
-/// A histogram of waiting times in milliseconds, within one per cent.
+/// A histogram of waiting times in milliseconds, with a precision of 1 %.
 #[derive(Debug, Default)]
 pub struct WaitTimes(Option<Histogram<u64>>);
 

@@ -1,13 +1,15 @@
 //! Grants to `QUEUE` waiters that their clients have not yet claimed by retrying.
 //!
 //! The client must retry within its keep time, which is the argument of `QUEUE`. Until then the grant has a provisional
-//! lease: the remaining keep time, capped at `lock.max-ttl`. The first retry replaces it with the requested TTL. That
-//! may shorten the lease, which is safe only while no client relies on it. So a renewal, a re-entry or a release
-//! removes the grant from this table. A grant that is [sent by Pub/Sub](crate::announcements) has the requested TTL
-//! from the start, and a retry never shortens it.
+//! lease: the remaining keep time, capped at `lock.max-ttl`. The first retry replaces that lease with the requested
+//! TTL.
 //!
-//! A capped lease can expire before a polling client retries. The waiter's [`Rank`] is then kept here until the keep
-//! time ends, so that the retry resumes its queue position.
+//! The retry may thereby shorten the lease, which is safe only while no client relies on it. So a renewal, a re-entry
+//! or a release removes the grant from this table. A grant that is [sent by Pub/Sub](crate::announcements) has the
+//! requested TTL from the start, and a retry never shortens it.
+//!
+//! A lease that is shorter than the keep time can expire before the client retries. The waiter's [`Rank`] is therefore
+//! kept here until the keep time ends, so that the retry gets its queue position back.
 
 use crate::fence::Token;
 use crate::lease::Deadline;
@@ -44,7 +46,8 @@ pub(crate) struct Provisional {
     pub(crate) capped: Option<(PlaceId, Rank)>,
 }
 
-/// All unclaimed grants, indexed by token, request and expiry.
+/// The [`Provisional`] entries, indexed by token, request and expiry. A grant has an entry only if its client's retry
+/// may shorten the lease, or may need its queue position back.
 #[derive(Debug, Default)]
 pub(crate) struct Unclaimed {
     hasher: RandomState,
@@ -76,7 +79,7 @@ impl Unclaimed {
         self.grants.insert(token, grant);
     }
 
-    /// Removes a grant's entry, once it is claimed, renewed, released or expired.
+    /// Removes a grant's entry, so that a retry can no longer shorten the lease or get its queue position back.
     pub(crate) fn remove(&mut self, token: Token) -> Option<Provisional> {
         let grant = self.grants.remove(&token)?;
         self.ends.remove(&(grant.until, token));

@@ -10,7 +10,7 @@ pub struct User {
     name: Box<[u8]>,
     /// The number of queue entries that this user's requests occupy. A multi-key request has one for each lock.
     pub(super) places: Cell<usize>,
-    /// Leases that the watchdog renews.
+    /// The number of `WATCHDOG` leases, summed over this user's connections.
     pub(super) watches: Cell<usize>,
     /// How many renewals the watchdog makes per 1,000 seconds for all of this user's leases together.
     pub(super) renewals: Cell<u64>,
@@ -23,7 +23,7 @@ impl User {
     }
 }
 
-/// The users whose clients wait or have leases renewed.
+/// The ACL users that have waiters or `WATCHDOG` leases, by name. Unused entries stay until another user is added.
 #[derive(Debug, Default)]
 pub struct Users {
     named: HashMap<Box<[u8]>, Rc<User>>,

@@ -6,9 +6,9 @@ use super::time::{MonotonicMicros, UnixMicros};
 /// values shows whether to reset the timer, without reading a clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Wakeup {
-    /// Something is due at once.
+    /// Whether the timer must fire immediately.
     pub at_once: bool,
-    /// The first expiry of a lease that somebody waits for.
+    /// When to next check whether the lease of a contended lock has expired, on the wall clock.
     pub expiry: Option<UnixMicros>,
     /// The earliest deadline on the monotonic clock.
     pub monotonic: Option<MonotonicMicros>,

@@ -1,11 +1,11 @@
 //! The watchdog, which renews leases for as long as a connection stays open.
 //!
-//! A watch belongs to one hold of one lock, and to the connection that requested it. After each third of the TTL, it
-//! extends the lease to at least a full TTL. It ends when the connection closes, when the lock is released or lost, or
-//! after `lock.watchdog-max-hold`.
+//! A watch belongs to one grant of one lock, including its re-entries, and to the connection that requested it. After
+//! each third of the TTL, it extends the lease to at least a full TTL. It ends when the connection closes, when the
+//! lock is released or lost, when the server becomes a replica, or after `lock.watchdog-max-hold`.
 //!
 //! The holder treats its open connection as proof of its lease. So if this server cannot keep renewing, the engine
-//! closes the connection before the lease expires.
+//! closes the connection. It does so before the lease expires, unless the timer runs too late, as after a stall.
 
 use super::fence::Token;
 use super::lease::{Deadline, Ttl};
@@ -58,8 +58,8 @@ impl Watch {
         }
     }
 
-    /// Whether the lease may have expired because this renewal is late: either an earlier attempt was refused, or it
-    /// has been due for two thirds of the TTL.
+    /// Whether the lease may have expired because this renewal is late: an earlier attempt was refused, or the renewal
+    /// has been due for at least two thirds of the TTL.
     pub fn is_overdue(&self, now: MonotonicMillis) -> bool {
         self.is_retry || now.0.saturating_sub(self.due.0) >= 2 * period_ms(self.ttl)
     }
@@ -104,7 +104,8 @@ fn all_of(lock: Lock<'_>, token: Token) -> RangeInclusive<WatchKey> {
     (name.clone(), token, ClientId(0))..=(name, token, ClientId(u64::MAX))
 }
 
-/// The maximum number of connections that may watch one hold, since a release removes all of their watches in one step.
+/// The maximum number of connections that may watch one hold. A release removes all of their watches in one step, so
+/// this limit bounds its work.
 const MAX_WATCHERS: usize = 100;
 
 /// The action for a watch that is due.
@@ -129,7 +130,8 @@ pub struct WatchLimits {
     pub renewals_per_user: u64,
     /// The minimum TTL, which bounds how often one lease is renewed.
     pub min_ttl_ms: u64,
-    /// The maximum time for which one hold is renewed.
+    /// How long a watch lasts (`lock.watchdog-max-hold`). The time restarts if the connection asks for `WATCHDOG` on
+    /// the same hold again.
     pub max_hold_ms: u64,
 }
 
@@ -277,7 +279,8 @@ impl WatchTable {
         self.watches.insert(key, watch);
     }
 
-    /// Reschedules a hold's watches after its lease changed, so that they renew within a third of `left_ms`.
+    /// Brings a hold's next renewals forward if needed, so that they are due within a third of `left_ms`, the time left
+    /// on the lease. Call it after the lease has changed.
     pub fn note_lease(&mut self, lock: Lock<'_>, token: Token, left_ms: u64, now: MonotonicMillis) {
         let soon = MonotonicMillis(now.0.saturating_add((left_ms / 3).max(1)));
         self.renew_by(lock, token, soon, false);

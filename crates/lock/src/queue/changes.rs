@@ -54,9 +54,8 @@ impl<C: Client> WaitTable<C> {
         ticket
     }
 
-    /// Clears `Progress::headed` of the lock's first waiter, which caches the queues in which that waiter is first.
-    /// Call it when another waiter rejoins the queue at its earlier position: that waiter may now be ahead, which would
-    /// make the cache wrong.
+    /// Forgets in which queues the lock's first waiter is known to be first (`Progress::headed`). Call it before
+    /// another waiter rejoins the queue at its earlier position, since the returning waiter may become the new head.
     fn reset_head(&mut self, name: &LockName) {
         let queue = self.queue(name.as_lock());
         if let Some(&head) = queue.and_then(|queue| queue.tickets.first())
@@ -281,13 +280,13 @@ impl<C: Client> WaitTable<C> {
         self.leave(ticket)
     }
 
-    /// Removes any waiter whose client is blocked. `None` if there are none.
+    /// Removes and returns one waiter whose client is blocked, or `None` if there is none.
     pub fn take_blocked(&mut self) -> Option<Waiter<C>> {
         let (_, ticket) = self.blocked.first_key_value()?;
         self.leave(*ticket)
     }
 
-    /// Removes any waiter. `None` if there are none.
+    /// Removes and returns the oldest waiter, or `None` if the table is empty.
     pub fn take_any(&mut self) -> Option<Waiter<C>> {
         let (ticket, _) = self.waiters.first_key_value()?;
         self.leave(*ticket)

@@ -87,8 +87,8 @@ impl<C: Client> WaitTable<C> {
 
     /// Schedules a recheck because a contended lock's key was changed or deleted outside the module.
     ///
-    /// The key is not read until the recheck. If the lock is free by then but was not deleted, its lease must have
-    /// expired.
+    /// The key is not read until the recheck. Unless `is_deleted` is set, the cached deadline becomes 0, so that a lock
+    /// which is found free then is reported as expired.
     pub fn mark(&mut self, name: LockName, is_deleted: bool) {
         if let Some(queue) = self.queue_mut(&name) {
             queue.is_deleted = is_deleted;

@@ -1,17 +1,19 @@
 //! FIFO wait queues. Only a lock that has waiters has a queue.
 //!
-//! A request that finds its lock held [joins](WaitTable::join) the queue in the same step. Whenever the lock may be
-//! free, the engine [offers](WaitTable::offer) it to the head of the queue, until no more waiters can be granted. So no
-//! request overtakes another, and no wake-up is lost.
+//! A request that must wait [joins](WaitTable::join) the queue in the same step that finds its lock unavailable, so no
+//! wake-up is lost. Whenever the lock may be free, the engine [offers](WaitTable::offer) it to the head of the queue,
+//! until no more waiters can be granted. Re-entries and retries by the lock's holder skip the queue.
 //!
-//! A multi-key request has the same ticket in each of its queues. It is granted when it heads all of them and all locks
-//! are free, and holds none until then. A lock can therefore be free although it has waiters.
+//! A multi-key request has the same [`Ticket`] (arrival number) in each of its queues. It is granted when it is first
+//! in all of them and all of its locks are free. It takes no lock until then, so a lock can be free although it has
+//! waiters.
 //!
 //! A `BLOCK` request blocks its client. A `QUEUE` request keeps its place while the client retries periodically. See
 //! [`WaitState`].
 //!
-//! The table reports when the timer must [next](WaitTable::next_wakeup) fire: when a lease expires, when a wait times
-//! out, or immediately if a lock was [marked](WaitTable::mark) because its key changed or its first waiter left.
+//! The table reports when the timer must [next](WaitTable::next_wakeup) fire, for example because a wait times out or a
+//! lock is due for a recheck. A recheck reads the lock's key and offers the lock to its waiters. It is due when a lease
+//! expires, or immediately if the key [changed](WaitTable::mark) or the first waiter left.
 //!
 //! Queue operations are O(log n) in the number of waiters, times the number of locks in the request. A hand-over also
 //! visits the new holder's other requests for the same lock.
@@ -83,8 +85,8 @@ struct Queue {
     /// that a key which turns out to be missing counts as expired. For a deletion it stores `None`, since that is not
     /// an expiry.
     deadline: Option<Deadline>,
-    /// When the expiry recheck is scheduled. It can be earlier than the lease's deadline, because a renewal does not
-    /// move it.
+    /// When the timer will check whether the lease has expired. This can be earlier than `deadline`, because a renewal
+    /// does not postpone the check.
     recheck_after: Option<Deadline>,
     /// The lock's key in `WaitTable::marked`, if an immediate recheck is scheduled.
     mark: Option<u64>,
@@ -99,8 +101,8 @@ impl Queue {
     }
 }
 
-/// The maximum number of re-entrant or `REQID` requests that one owner may queue for one lock, since they may all be
-/// granted in one step.
+/// A re-entrant or `REQID` request is refused if its owner already has this many waiters for the lock. One hand-over
+/// may grant all such requests of an owner, so this limit bounds its work.
 const MAX_OF_OWNER: usize = 100;
 
 /// The maximum number of queues that `contended` takes from each bucket of `WaitTable::long`. It bounds the cost of
@@ -139,9 +141,9 @@ pub struct WaitTable<C: Client> {
     pub orphans: Orphans,
     /// Queues with at least two requests, by the binary logarithm of their length.
     long: BTreeMap<u32, BTreeSet<LockName>>,
-    /// The rechecks that are scheduled for when a lease expires.
+    /// Contended locks, each with the time at which to check whether its lease has expired.
     rechecks: BTreeSet<(Deadline, LockName)>,
-    /// When each wait times out, unless it has no limit.
+    /// The waiters that have a timeout, ordered by when it expires.
     timeouts: BTreeSet<(MonotonicMillis, Ticket)>,
     /// The locks to recheck immediately. FIFO order keeps frequently changed locks from starving the others.
     marked: BTreeMap<u64, LockName>,
@@ -153,7 +155,8 @@ pub struct WaitTable<C: Client> {
     /// How many times a waiter has rejoined a queue at its earlier position. When this changes, the deadlock search
     /// discards what it has cached in `Queue::sharers`.
     returns: u64,
-    /// Where the search for the [oldest](WaitTable::oldest) request starts.
+    /// The ticket at which [`oldest`](WaitTable::oldest) resumes its scan. Earlier waiters are known to wait for keys
+    /// that the scan ignores.
     exempt_before: Cell<Ticket>,
 }
 
@@ -230,7 +233,7 @@ impl<C: Client> WaitTable<C> {
         head.is_some_and(|head| rank.is_none_or(|rank| head.0 < rank.number))
     }
 
-    /// The requests that wait for a lock, in the order in which they will be granted.
+    /// The requests that wait for a lock, in queue order.
     pub fn queue_of(&self, lock: Lock<'_>) -> impl Iterator<Item = &Waiter<C>> {
         self.queue(lock)
             .into_iter()
@@ -273,7 +276,7 @@ impl<C: Client> WaitTable<C> {
         lines
     }
 
-    /// The locks that an owner waits for, and the place it has in each queue.
+    /// The locks that `owner` waits for, each with the waiter's ticket.
     pub(super) fn waits_of(&self, owner: &OwnerBuf) -> impl Iterator<Item = (&LockName, Ticket)> {
         self.owners.of(owner)
     }
@@ -341,7 +344,7 @@ impl<C: Client> WaitTable<C> {
             .filter_map(|ticket| self.waiter(*ticket))
     }
 
-    /// Whether a request for an exclusive lock is ahead of a place in the queue.
+    /// Whether a waiter ahead of `place` wants the lock exclusively. `None` stands for the end of the queue.
     pub(super) fn is_behind_exclusive(&self, name: &LockName, place: Option<Ticket>) -> bool {
         let end = place.unwrap_or(Ticket::LAST);
         self.queue(name.as_lock())

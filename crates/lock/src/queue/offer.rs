@@ -19,7 +19,7 @@ use std::fmt::Debug;
     reason = "it is taken apart at once, and a hand-over costs no allocation more"
 )]
 pub enum Offer<C> {
-    /// Nobody is granted now: the queue is empty, or its head has to go on waiting.
+    /// No waiter gets the lock now: the queue is empty, or the first waiter must keep waiting.
     Declined,
     /// The first waiter was granted the lock. If it got a share, the next waiter may get one too.
     Accepted(HandOver<C>),
@@ -143,7 +143,7 @@ impl<C: Client> WaitTable<C> {
         let Some(entry) = self.waiters.get(&ticket) else {
             return Ok(Offer::Declined);
         };
-        // One grant and one token: each lock gets a copy of the record.
+        // All locks of the request get the same token and record.
         let token = fence.mint(now.wall).ok_or(Refusal::NoTokenLeft)?;
         let asked = entry.waiter.asked();
         let locks = entry

@@ -7,8 +7,8 @@
 //! All orphans of a connection share that grace period. A live client may need longer to retry thousands of requests,
 //! so the period restarts whenever an orphan with the same `NOTIFY` channel is retried.
 //!
-//! This applies only to clients that [subscribe to grants](crate::announcements). Other clients, such as a script that
-//! reconnects for each request, stay queued for the duration that they gave with `QUEUE`.
+//! Only waiters that opted in to [grant messages](crate::announcements) become orphans. Other waiters, such as those of
+//! a script that reconnects for each request, stay queued for the duration given with `QUEUE`.
 
 use super::Ticket;
 use crate::time::MonotonicMillis;
@@ -32,7 +32,8 @@ pub(crate) enum OrphanStep {
     Notify(Ticket),
     /// The waiter must leave its queue, unless [`Orphans::spare`] extends its grace period.
     Drop(Ticket),
-    /// All waiters of one connection have been notified, or all have been dropped.
+    /// A closed connection has no more waiters to notify, or no more to drop. The caller has nothing to do for this
+    /// step.
     Advanced,
 }
 
@@ -48,7 +49,8 @@ pub struct Orphans {
     /// The `NOTIFY` channels of clients that have recently reconnected and retried a request. Each maps to the time
     /// until which that client's other waiters are kept.
     returning: BTreeMap<Rc<[u8]>, MonotonicMillis>,
-    /// The size of `returning` after its last clean-up.
+    /// The size of `returning` after its expired entries were last removed. They are removed again once it has more
+    /// than doubled.
     returning_kept: usize,
     /// No waiter is dropped before this time. `writes_paused` sets it, since clients cannot retry while writes are
     /// paused.
@@ -56,12 +58,12 @@ pub struct Orphans {
 }
 
 impl Orphans {
-    /// Whether any current waiter would need handling here if its connection closed.
+    /// Whether any waiter is an [orphan](Orphans), or would become one if its connection closed.
     pub fn are_possible(&self) -> bool {
         !self.places.is_empty()
     }
 
-    /// Schedules the notification of a closed connection's waiters.
+    /// Records that a connection has closed, and schedules the messages that prompt its waiters to retry.
     pub fn connection_closed(&mut self, client: ClientId, now: MonotonicMillis) {
         if self.next_place(client, Ticket::FIRST).is_some() && self.closed.insert(client) {
             let due = MonotonicMillis(now.0 + NOTIFY_AFTER_MS);
@@ -69,7 +71,8 @@ impl Orphans {
         }
     }
 
-    /// Extends the grace period, because clients cannot retry while writes are paused.
+    /// Keeps the waiters of closed connections for at least `GRACE_AFTER_PAUSE_MS` from `now`, because their clients
+    /// cannot retry while the server pauses writes.
     pub fn writes_paused(&mut self, now: MonotonicMillis) {
         self.grace_until = MonotonicMillis(now.0 + GRACE_AFTER_PAUSE_MS);
     }

@@ -46,7 +46,7 @@ pub trait Client {
 /// How a request waits.
 #[derive(Debug)]
 pub enum WaitState<C> {
-    /// `BLOCK`: the client is blocked until this deadline, or indefinitely for `None`.
+    /// `BLOCK` without `QUEUE`: the client is blocked until this deadline, or indefinitely for `None`.
     Blocked(C, Option<MonotonicMillis>),
     /// `QUEUE`: the place is kept as long as the client retries periodically.
     Kept(Kept<C>),
@@ -119,8 +119,8 @@ impl<C> WaitState<C> {
 /// The lock and holder that blocked a request when it arrived, for the [slow log](crate::monitor).
 #[derive(Debug)]
 pub struct Obstacle {
-    /// The requested lock. For a multi-key request, the first of its locks that was held, or its first lock if none
-    /// was.
+    /// The requested lock. For a multi-key request, the first of its locks that had a known holder, or its first lock
+    /// if none had.
     pub lock: LockName,
     pub holder: Option<OwnerBuf>,
 }
@@ -212,6 +212,7 @@ pub struct Limits {
     pub per_user: u64,
     /// `lock.max-waiters-per-client`: the limit on one connection's `QUEUE` waiters.
     pub per_client: u64,
-    /// The limit on blocked clients, which leaves some connections available for releases.
+    /// The limit on blocked clients. It keeps waiters from using up `maxclients`, so that holders can still connect to
+    /// release their locks.
     pub blocked: u64,
 }

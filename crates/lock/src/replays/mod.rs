@@ -4,9 +4,9 @@
 //! would release an outer hold, and a second acquire would retake a released lock. So the results of requests with a
 //! `REQID` are remembered for `KEPT_MS`, as are releases by token.
 //!
-//! Entries have a fixed size, because they store randomly seeded hashes (fingerprints) instead of names. An acquire and
-//! its release share one entry. Two requests are confused only if 73 bits of their hashes are equal, and two holds only
-//! if 62 bits are.
+//! Entries have a fixed size, because they store randomly seeded hashes (fingerprints) instead of names. To save space,
+//! the end of a hold is recorded in its acquire's entry where possible. A lookup finds a wrong entry only if hashes
+//! collide: in at least 73 bits for a lookup by request id, or in 62 bits for a lookup by token.
 //!
 //! Entries are grouped by age into segments. At the memory limit the oldest segment is dropped early, which lowers
 //! [`Replays::window_ms`].
@@ -40,7 +40,7 @@ const MIN_SLOTS: usize = 1 << 8;
 const MAX_SLOTS: usize = 1 << 19;
 const _: () = assert!(MAX_SLOTS <= segment::POSITIONS);
 
-/// The lowest memory limit, in bytes.
+/// The lower bound on `Replays::max_bytes`. A smaller limit is treated as this value.
 const MIN_BYTES: usize = 64 << 10;
 
 /// The result of a request.
@@ -109,9 +109,9 @@ impl Replays {
     /// Whether the hold with this token was released, by a request that did not give both `TOKEN` and `REQID`. Only
     /// then may a later release without a `REQID` count as a retry, and succeed again.
     ///
-    /// The exception exists for an operator's forced release, which gives both options. When the real holder releases
-    /// later, its request must not be mistaken for a retry. It must fail, so that the holder learns that it lost the
-    /// lock.
+    /// Releases with both options are excluded because an operator's forced release has that form. When the real holder
+    /// releases later, its request must not be mistaken for a retry. It must fail, so that the holder learns that it
+    /// lost the lock.
     pub(crate) fn was_released_without_id(
         &self,
         lock: Lock<'_>,

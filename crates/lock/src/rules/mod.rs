@@ -27,12 +27,12 @@ pub fn lease(is_shared: bool, ttl: Ttl, now: UnixMillis) -> Deadline {
 /// How a request wants to hold a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// As the only holder.
+    /// The requester must be the only holder.
     Exclusive {
         /// Whether an owner that already holds the lock may re-enter it.
         reentrant: bool,
     },
-    /// Together with other shared holders.
+    /// Other owners may hold shares of the lock at the same time.
     Shared {
         /// The maximum number of holders, including the requester. `None` means no limit.
         limit: Option<NonZeroU32>,
@@ -103,10 +103,11 @@ pub enum Acquired {
     Granted(Token, Write),
     /// A re-entry, which increments the hold count and keeps the token.
     Reentered(Token, Put),
-    /// A retry of a granted request, which gets the same token and restarts the lease. The deadline is `None` if the
-    /// current lease already lasts longer.
+    /// A retry of a granted request, which gets the same token and restarts the lease. Carries the new deadline, or
+    /// `None` if the current lease lasts at least as long.
     Repeated(Token, Option<Deadline>),
-    /// The lock is held in a conflicting mode, is at its limit, or has waiters ahead of this request.
+    /// The lock is held in a conflicting mode, is at its limit, or has waiters ahead of this request. Also returned if
+    /// the owner already holds the lock and cannot re-enter it.
     Busy,
     /// The owner has [`MAX_HOLDS`] holds already.
     TooManyHolds,

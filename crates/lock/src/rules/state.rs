@@ -47,7 +47,7 @@ pub struct Shares {
     pub count: Option<usize>,
     /// The earliest deadline of any share.
     pub next_expiry: Deadline,
-    /// The highest token of any share.
+    /// The highest token of any share, including expired shares that are still stored.
     pub highest: Option<Token>,
 }
 
@@ -72,7 +72,7 @@ pub struct Share {
 /// The token and deadline of one owner's hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Own {
-    /// `None` for a lock that other software wrote.
+    /// `None` for a lock that other software wrote, or for a share whose token was manually removed.
     pub token: Option<Token>,
     /// `None` if the lock never expires.
     pub deadline: Option<Deadline>,
@@ -105,7 +105,7 @@ impl LockState<'_> {
         }
     }
 
-    /// The highest token among the lock's holders.
+    /// The highest token stored in a held lock. For a shared lock, it can belong to an expired share.
     pub fn highest_token(&self) -> Option<Token> {
         match self {
             Self::Free => None,
@@ -155,7 +155,7 @@ pub struct Hold<'a> {
 /// The storage format of an exclusive lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layout<'a> {
-    /// A record of this module.
+    /// A string that this module wrote, in the [`Record`] format.
     Module {
         token: Token,
         request: Option<RequestId<'a>>,
