@@ -49,8 +49,8 @@ on_every_server! {
         let host = coordinator(flavour, &listed([&node])).config("quorum.user", "coordinator").start();
         for (rules, votes) in [
             ("~k +lock.info", false),
-            // Permission for the deprecated `LOCK.QVOTE` is enough to get votes, whether the user may access one key or
-            // all keys.
+            // Permission for the deprecated `LOCK.QVOTE` is enough to get votes. The rules accumulate, so this is
+            // tested first with access to one key, and then with access to all keys.
             ("+lock.qvote", true),
             ("~*", true),
             ("-lock.qvote", false),
@@ -136,8 +136,8 @@ on_servers! {
 on_servers! {
     [redis_8_8]
 
-    /// A queued waiter retries at growing intervals, since the node will notify it of its turn. Without that backoff,
-    /// 22 retries would take less than half a second.
+    /// A coordinator retries a queued request at growing intervals, since the node will notify it when the lock is
+    /// free. Without that backoff, 22 rounds at the retry delay of 20 ms would take less than half a second.
     fn a_waiter_that_will_be_called_asks_ever_less_often(flavour) {
         let nodes = [node(flavour)];
         let host = coordinator(flavour, &listed(&nodes))

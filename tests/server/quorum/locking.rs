@@ -11,7 +11,8 @@ use testkit::quorum_locking::{
 use testkit::waiters::LONG;
 use testkit::{Quorum, Raw, Reply, Server, on_every_server, wait_until};
 
-/// Runs a command that grants or renews for [`LONG`], and checks the validity time that `of` extracts from the reply.
+/// Calls `run`, which must acquire or renew with a ttl of [`LONG`]. `of` extracts the validity (the lease time that is
+/// certainly left) from the reply. Asserts that it is [`LONGEST`], minus at most the duration of the call.
 fn checked(run: impl FnOnce() -> Reply, of: impl FnOnce(&Reply) -> i64) -> Reply {
     let start = Instant::now();
     let reply = run();
@@ -159,8 +160,8 @@ on_every_server! {
     fn renewals_and_releases_tell_who_holds(flavour) {
         let quorum = Quorum::start(flavour, 3);
         let renew = |owner: &str| quorum[1].call(("LOCK.QRENEW", "k", owner, LONG));
-        // Renew and release a free lock as the owner `first`. The release may reach the slowest node after the grant to
-        // `o` below, so with the same owner name it could remove that grant.
+        // Renew and release while the lock is free. Use an owner other than `o`: the release may reach the slowest node
+        // after the grant to `o` below, and must not remove that grant.
         assert_eq!(renew("first"), -1);
         assert_eq!(quorum[2].call("LOCK.QRELEASE k first"), -1);
         let token = take(&quorum[0], "o");

@@ -54,7 +54,7 @@ fn hold(node: &Server, owner: &str) -> Option<(i64, i64)> {
     Some((grant.field("token").as_int(), deadline))
 }
 
-/// The node's current time, as `EXTEND` reports it for a free lock.
+/// The node's monotonic time in milliseconds, which `EXTEND` reports for a free lock.
 fn time(node: &Server) -> i64 {
     let reply = node.call("LOCK.NODE EXTEND free o 1");
     let [Reply::Int(-1), Reply::Int(at)] = reply.items() else {
@@ -63,8 +63,8 @@ fn time(node: &Server) -> i64 {
     *at
 }
 
-/// A token to propose in a vote, 9 s in the future. It is above the node's clock-based tokens, yet near enough that the
-/// node's later local grants continue from it.
+/// A token to propose in a vote. Tokens are timestamps, and this one is 9 s in the future, so it exceeds those that the
+/// node takes from its clock. A token more than 10 s ahead would not raise the tokens of later `LOCK.ACQUIRE` calls.
 fn proposal() -> i64 {
     unix_micros() + 9_000_000
 }
@@ -98,8 +98,8 @@ on_every_server! {
             // If the proposed token is too low, the node votes with one above the last token of this lock.
             node.call("DEL k");
             assert_eq!(vote(&node, "o", LONG, token - 5, 8, mode), token + 1, "{mode}");
-            // A local `LOCK.ACQUIRE` on `k` takes the next token from the sequence that all local locks share. A later
-            // vote on `k` must exceed that token too. A vote on another key may still use the low proposal.
+            // A plain `LOCK.ACQUIRE` gets the next higher token, and a later vote on `k` must exceed that token too. A
+            // vote on another key may still use the low proposal, `token - 5`.
             node.call("DEL k");
             let third = node.call("LOCK.ACQUIRE k o 100000").as_int();
             assert_eq!(third, token + 2, "{mode}");
@@ -705,9 +705,10 @@ on_every_server! {
                 }
             }
         });
-        // The node's tokens start from its clock.
+        // The proposed token was only 5, but a new node raises its tokens to its Unix time when it begins to vote.
         assert!(token > before, "{token} is not after {before}");
-        // Once the pause in voting after the start has ended, raising `lock.quorum-max-ttl` does not restart it.
+        // A new node refuses to vote for `lock.quorum-max-ttl`. That wait is over, and raising the setting must not
+        // start it again.
         assert_eq!(node.call("CONFIG SET lock.quorum-max-ttl 100000000"), "OK");
         node.call("DEL k");
         assert!(vote(&node, "o", LONG, 5, 7, "").as_int() > 0);
@@ -725,7 +726,7 @@ on_every_server! {
         assert_eq!(node.call("CONFIG REWRITE"), "OK");
         let node = node.kill().start();
         assert_eq!(vote(&node, "o", 1, 5, 7, "").error_code(), Some("NOVOTE"));
-        // Enabling fsync now cannot recover writes lost before the restart.
+        // The node still refuses to vote with `appendfsync always`, which cannot recover votes lost in the crash.
         assert_eq!(node.call("CONFIG SET appendfsync always"), "OK");
         assert_eq!(vote(&node, "o", 1, 5, 7, "").error_code(), Some("NOVOTE"));
         // Lowering `lock.quorum-max-ttl` does not let the node vote sooner, since grants from before the restart keep

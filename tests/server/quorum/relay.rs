@@ -30,7 +30,7 @@ impl Relay {
                 let Some(round_trip_ms) = round_trip_ms.upgrade() else {
                     return;
                 };
-                // On failure the client's connection is dropped, so the error needs no other handling.
+                // Ignore errors. If connecting to `port` fails, `near` is dropped, so the client sees the failure.
                 let _ = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).and_then(|far| {
                     pass(near.try_clone()?, far.try_clone()?, &round_trip_ms)?;
                     pass(far, near, &round_trip_ms)

@@ -155,7 +155,7 @@ on_every_server! {
         }
         wait_until("the release", || node.call("LOCK.QRELEASE k o") == 1);
         wait_free(&quorum);
-        // Only a `CONFIG GET` of the exact name reveals the password.
+        // None of these replies may contain the password. `CONFIG GET` shows it only if given the setting's exact name.
         shown.extend([
             info,
             node.call("LOCK.QINFO k"),
@@ -211,7 +211,7 @@ on_every_server! {
         let quorum = Quorum::start(flavour, 3);
         let node = &quorum[0];
         let addresses = quorum.addresses();
-        // A waiter prevents unloading.
+        // The coordinator module cannot be unloaded while a client is blocked in `LOCK.QACQUIRE`.
         let token = take(&quorum[1], "a");
         wait_held(&quorum, "a", token);
         let mut client = node.raw();
@@ -343,7 +343,8 @@ mod tls {
                     ("quorum.tls-cert-file", String::new()),
                     ("quorum.tls-key-file", String::new()),
                 ],
-                // The nodes' certificate is not valid for the name `localhost`.
+                // The nodes' certificate is not valid for the name `localhost`. In the last three cases, a file is
+                // missing or contains no certificate.
                 &[("quorum.nodes", list("localhost"))],
                 &[("quorum.tls-ca-cert-file", path(&dir, "missing.crt"))],
                 &[("quorum.tls-ca-cert-file", path(&dir, "names"))],

@@ -14,7 +14,7 @@ pub(super) fn start_node(builder: ServerBuilder) -> Server {
     node
 }
 
-/// A coordinator for `nodes`, with a timeout long enough for a loaded machine.
+/// A builder for a coordinator of `nodes`, with a node timeout long enough for a loaded machine.
 pub(super) fn coordinator(flavour: Flavour, nodes: &str) -> ServerBuilder {
     Server::build(flavour)
         .coordinator_only()
@@ -39,7 +39,7 @@ pub(super) fn wait_voting(coordinator: &Server, nodes: u64) {
     });
 }
 
-/// Runs `action`, and waits until each node has refused one more vote.
+/// Runs `action`, and waits until each node has refused at least one more vote than before.
 pub(super) fn until_refused<T>(nodes: &[Server], action: impl FnOnce() -> T) -> T {
     let refused = |node: &Server| node.info_number("lock", "lock_refused_votes");
     let before: Vec<u64> = nodes.iter().map(refused).collect();

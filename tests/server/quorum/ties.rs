@@ -26,8 +26,8 @@ fn race(hosts: &[Server], name: &str, rounds: usize) {
     }
 }
 
-/// Starts three coordinators, each close to a different node and 5 ms from the other two. Simultaneous requests then
-/// get one vote each, so none has a majority at first.
+/// Starts three coordinators, each close to a different node and 5 ms from the other two. Simultaneous requests are
+/// then likely to get one vote each, so that none has a majority at first.
 fn spread(flavour: Flavour, nodes: &[Server]) -> (Vec<Server>, Vec<[Relay; 2]>) {
     let relays: Vec<[Relay; 2]> = (nodes.iter())
         .map(|node| [(); 2].map(|()| Relay::to(node.port())))

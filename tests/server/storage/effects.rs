@@ -1,5 +1,6 @@
-//! The side effects of lock commands: replication, the append-only file, keys, events and `WATCH`. They equal those of
-//! native commands, so a server without the module can apply them.
+//! The side effects of lock commands: replication, the append-only file, keys, keyspace events and `WATCH`. Apart from
+//! the additional `lock.*` events, they equal those of native commands. So a server without the module can replay the
+//! writes.
 
 use testkit::{
     Flavour, Raw, Reply, Server, ServerBuilder, Stopped, Words, on_every_server, unix_millis,
@@ -237,7 +238,8 @@ fn touches(watcher: &mut Raw, key: &str, call: impl FnOnce()) -> bool {
 }
 
 on_every_server! {
-    /// Replaying the replication stream on a server without the module gives the same keys and keyspace events.
+    /// Replaying the replication stream on a server without the module gives the same keys, and the same keyspace
+    /// events except for `lock.*`.
     fn every_command_has_the_effects_of_plain_commands(flavour) needs(databases) {
         let server = Server::build(flavour).aof().start();
         let bare = Server::build(flavour).without_module().start();
@@ -421,7 +423,7 @@ on_every_server! {
         }
         assert_eq!(without_select(server.aof_commands()), writes);
 
-        // Scripts cannot block, so each request gets nil.
+        // `o` still holds the lock. Scripts cannot block, so the requests of `x` get nil even with `BLOCK`.
         for refused in [
             "return redis.call('LOCK.ACQUIRE', KEYS[1], 'x', 100000)",
             "return redis.call('LOCK.ACQUIRE', KEYS[1], 'x', 100000, 'BLOCK', 0)",

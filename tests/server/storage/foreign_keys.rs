@@ -1,5 +1,5 @@
-//! Keys written by other software. Locks of other libraries count as held, so that old and new clients can run
-//! together. Any other data is rejected and left unchanged.
+//! Keys written by other software. Any string, or a hash with one positive counter, counts as a held lock, so that
+//! clients of other lock libraries can run alongside the module's. Data that is no lock is rejected and left unchanged.
 //!
 //! A test based on a bug report cites it as `repository#number`.
 
@@ -84,7 +84,7 @@ fn assert_refused(server: &Server, key: &str, owner: &[u8]) {
             assert_eq!(reply, Reply::NilBulk, "{command} of {shown}");
         }
     }
-    // The owner is refused too if it passes `TOKEN`, since the lock has none.
+    // Other owners cannot release or renew. Nor can the real owner if it passes `TOKEN`, since the lock has no token.
     for (asking, token) in [
         (&b"nobody"[..], &[][..]),
         (b"*", &[]),
@@ -122,7 +122,8 @@ on_every_server! {
         let server = Server::start(flavour);
         for value in [
             &b"5f0c9a8e-3f7e-4a53-9d0e-5a1d7e0f2b11"[..],
-            // The server stores some of these as integers, and shares small integers between keys.
+            // Include numbers, since the server stores integers in a special encoding, and may share small ones between
+            // keys.
             b"0",
             b"7",
             b"-12345",
@@ -318,7 +319,7 @@ on_every_server! {
             "lk1:5:4294967296:o",
             "lk1:5:18446744073709551617:o",
             "lk1:5:99999999999999999999999999999999999999:o",
-            // Records whose request id does not match its length prefix.
+            // `lk1r` records with a malformed request id or length prefix, or without an owner.
             "lk1r:5:1:o",
             "lk1r:5:1:1:",
             "lk1r:5:1:1:r",
@@ -423,7 +424,7 @@ on_every_server! {
         }
         assert_eq!(server.call("SET k old NX PX 100000"), "OK");
 
-        // An application can renew and release an old-style lock with the module's commands.
+        // The owner of a `SET NX` lock can also renew and release it with the module's commands.
         assert_eq!(server.call("LOCK.RENEW k old 200000"), 1);
         assert_eq!(old(COMPARE_AND_EXPIRE), 1);
         assert_eq!(server.call("LOCK.RELEASE k old"), 1);

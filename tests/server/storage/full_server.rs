@@ -1,5 +1,5 @@
-//! Guarded writes on a server that has reached `maxmemory`. They are refused with `OOM`, unless that would leave a
-//! transaction or script half done.
+//! Writes through `LOCK.GUARD` on a server that has reached `maxmemory`. Those that need memory are refused with `OOM`,
+//! unless that might leave a transaction or script half done.
 
 use testkit::{Flavour, Raw, Reply, Server, on_every_server};
 
@@ -10,9 +10,10 @@ struct Full {
 }
 
 impl Full {
-    /// Starts a server at `maxmemory` with the lock `k`, the string `{k}old` and the list `{k}jobs`. The setup runs
-    /// under guards, so that the module has already looked up those commands. It ends with a refused acquire, so that
-    /// the module knows that memory is full.
+    /// Starts a server at `maxmemory` with the lock `k`, the string `{k}old` and the list `{k}jobs`.
+    ///
+    /// The module refuses a transaction only if it already knows the guarded commands, and has noticed that memory is
+    /// full. So the setup runs those commands through `LOCK.GUARD`, and ends with an acquire that gets `OOM`.
     fn start(flavour: Flavour) -> Self {
         let server = Server::build(flavour).without_follower().start();
         let mut client = server.raw();
@@ -62,7 +63,8 @@ impl Full {
     }
 }
 
-/// Whether a transaction was refused for lack of memory. Redis 7.0 and 7.2 already refuse to queue its commands.
+/// Whether `reply`, a reply to `EXEC`, shows that the transaction was refused. Either its first command got `OOM`, or
+/// the server refused to queue a command, as Redis 7.0 and 7.2 do when memory is full.
 fn is_refused(reply: &Reply) -> bool {
     match reply {
         Reply::Error(text) => text.starts_with("EXECABORT"),

@@ -19,7 +19,7 @@ type Case = (
     &'static [&'static str],
 );
 
-/// Every write command, with a case for each kind of write.
+/// At least one case for each lock command that writes, followed by cases for native commands.
 const WRITES: [Case; 45] = [
     (&[], "LOCK.ACQUIRE k o 100000", &["SET k * PXAT *"]),
     (
@@ -156,7 +156,7 @@ fn fill(server: &Server, command: &str, case: usize) -> String {
             .as_int()
             .to_string(),
         "$now" => unix_millis().to_string(),
-        // Above every token so far, but not so far ahead that the node rejects it.
+        // Tokens are timestamps. One hour ahead is above the tokens so far, and within the day that a node accepts.
         "$next" => (unix_micros() + 3_600_000_000).to_string(),
         "$attempt" => (case + 1).to_string(),
         word => word.to_owned(),
@@ -272,7 +272,7 @@ on_every_server! {
         assert_eq!(replica.info_number("lock", "lock_grants"), 0);
     }
 
-    /// Read-only commands work on a replica, but only the primary knows the waiters and watches.
+    /// Read-only commands work on a replica, but only the primary knows the waiters and which locks use `WATCHDOG`.
     fn a_replica_shows_what_there_is(flavour) {
         let (quorum, [replica, _]) = start(flavour);
         let primary = &quorum[0];
@@ -309,7 +309,7 @@ on_every_server! {
                     }
                 }
                 "LOCK.HELP" | "LOCK.QUIET" => assert_eq!(reply, there),
-                // The advice differs between a replica and its primary.
+                // Do not compare the replies, since `LOCK.DOCTOR` gives different advice on a replica.
                 "LOCK.DOCTOR" => assert!(!reply.items().is_empty()),
                 other => panic!("what {other} answers on a replica is not looked at"),
             }

@@ -1,5 +1,5 @@
-//! The side effects of shared locks: replication, the append-only file and events. They equal those of native commands
-//! with absolute expiry times.
+//! The side effects of shared locks: replication, the append-only file and keyspace events. Apart from the additional
+//! `lock.*` events, they equal those of native commands with absolute expiry times.
 
 use testkit::sharing::{holders, members, outwait, share};
 use testkit::waiters::LONG;
@@ -8,15 +8,15 @@ use testkit::{Events, Flavour, Raw, ReplicationStream, Reply, Server, Words, on_
 
 /// A sequence of commands on `k`, each with its replicated commands and its events.
 ///
-/// `$o:x` and `$t:x` stand for that member's score afterwards, and `$key` for the key's deadline. Several replicated
-/// commands are wrapped in a transaction.
+/// `$o:x` and `$t:x` stand for the scores of the sorted set members `o:x` and `t:x` after the command, and `$key` for
+/// the key's deadline. If a step replicates several commands, they are expected inside `MULTI` and `EXEC`.
 const STEPS: [(&str, &[&str], &[&str]); 17] = [
     (
         "LOCK.ACQUIRE k a 200000 SHARED",
         &["ZADD k 0 lk1s $o:a o:a $t:a t:a", "PEXPIREAT k $key"],
         &["zadd", "expire", "lock.acquired"],
     ),
-    // A shorter share does not change the key's TTL.
+    // A share that expires before the existing one does not change the key's TTL.
     (
         "LOCK.ACQUIRE k b 100000 SHARED",
         &["ZADD k $o:b o:b $t:b t:b"],
@@ -93,7 +93,6 @@ fn fill(server: &Server, text: &str) -> String {
     text.split(' ').map(word).collect::<Vec<_>>().join(" ")
 }
 
-/// Formats commands as strings.
 fn shown(commands: &[Words]) -> Vec<String> {
     commands.iter().map(Words::to_string).collect()
 }

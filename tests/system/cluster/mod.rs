@@ -103,7 +103,7 @@ on_every_server! {
             server.wait_for_blocked(1);
             let wait = "LOCK.ACQUIRE z a 600000 BLOCK 1";
             assert_eq!(server.call(wait).error_code(), Some("DEADLOCK"));
-            // Owner `b` holds `z` and waits for `{t}x`, so `a` could not wait for `z` while it held `{t}x`. Freeing
+            // Owner `b` holds `z` and waits for `{t}x`, so `a` got `DEADLOCK` for `z` while it held `{t}x`. Freeing
             // `{t}x` breaks that cycle. Now `a` waits for `z` twice: before and after the module's timer has rechecked
             // `{t}x`. Both waits must time out rather than get `DEADLOCK`.
             let replies = server.raw().pipeline([free, wait, wait]);
@@ -267,9 +267,9 @@ fn a_waiter_is_sent_on_when_its_slot_moves_at_once(flavour: Flavour) {
 testkit::on_servers! {
     [redis_8_8, redis_8_10, valkey_9_0, valkey_9_1]
 
-    /// A waiter is redirected when its lock's slot moves by atomic slot migration. The servers differ here: Redis
-    /// notifies the module once per slot, and Valkey once per key. Valkey also refuses the migration unless the module
-    /// declares support for it.
+    /// A waiter is redirected when its lock's slot moves by atomic slot migration. The servers differ here: Redis tells
+    /// the module which slots it removes, while Valkey sends an event for each key. Valkey also refuses the migration
+    /// unless the module declares support for it.
     fn a_slot_that_moves_at_once(flavour) needs(atomic_migration) {
         a_waiter_is_sent_on_when_its_slot_moves_at_once(flavour);
     }

@@ -38,7 +38,7 @@ fn stand_still(flavour: Flavour, lease: u64) -> Option<(Reply, bool)> {
     primary.server.wait_for_blocked(1);
     let paused = primary.server.pause();
     asking.send("LOCK.ACQUIRE k c 100000");
-    // Drop all traffic, so that the primary does not see its replicas disconnect.
+    // Hold back the traffic through the primary's proxy, so that the primary does not see its replicas disconnect.
     primary.network.cut_off_from_all_but(&[]);
     site.sentinels.replace(primary.port());
     if ask(&site.replicas[0].server, RENEW) != 1 {
@@ -54,10 +54,10 @@ fn stand_still(flavour: Flavour, lease: u64) -> Option<(Reply, bool)> {
     Some((answer, waiting.has_reply()))
 }
 
-/// A deployment with `REPLICAS` replicas, after the partition and the failover.
+/// A deployment with `REPLICAS` replicas, in which Sentinel has replaced a partitioned primary.
 struct Cut<const REPLICAS: usize> {
     site: Site<REPLICAS>,
-    /// The connection on which `b` waits for the lock on the old primary.
+    /// The connection on which the owner `b` waits on the old primary for the lock that `a` holds.
     waiting: Raw,
 }
 
@@ -94,12 +94,13 @@ impl<const REPLICAS: usize> Cut<REPLICAS> {
         Self { site, waiting }
     }
 
-    /// Whether `a` can renew on the new primary.
+    /// Whether the holder `a` can renew its lock on the new primary.
     fn is_renewed(&self) -> bool {
         ask(&self.site.replicas[0].server, RENEW) == 1
     }
 
-    /// Whether the old primary grants the lock to `b` once the lease is over there.
+    /// Expires the holder's lease on the old primary, and returns whether that server then grants the lock to the
+    /// waiter `b`. Returns false if the old primary refuses writes.
     fn is_granted_twice(&mut self) -> bool {
         let is_over = self.site.primary.server.call("PEXPIRE k 1");
         match is_over.error_code() {

@@ -14,10 +14,10 @@ use testkit::{
     wait_until,
 };
 
-/// The lease in milliseconds for runs that wait for it to expire. It is longer than a failover takes.
+/// The lease in milliseconds that `one_holds_the_lock` uses if it waits for the expiry. It should outlast a failover.
 const WAITED_FOR: i64 = 10_000;
 
-/// The number of concurrent runs of a test. They are mostly idle.
+/// How many repetitions of a test run concurrently, to save time. They are mostly idle.
 const AT_ONCE: usize = 2;
 
 /// The state after a failure.
@@ -25,7 +25,7 @@ struct Aftermath {
     /// The current primary.
     next: Member,
     _others: Vec<Member>,
-    /// The lock that `a` was granted, and believes it holds until `held_until`.
+    /// The lock that the owner `a` acquired. `a` believes that it holds the lock until `held_until`.
     key: String,
     held_until: Instant,
 }
@@ -225,7 +225,7 @@ fn two_hold_the_lock(flavour: Flavour, fail: fn(Scene) -> Aftermath) {
     let request = format!("LOCK.ACQUIRE {} b {LONG}", after.key);
     wait_until("a grant", || match ask(&after.next.server, &request) {
         Reply::Int(_) => true,
-        // The server's copy of the first lease has not expired yet.
+        // Retry, since the first holder's lease has not expired on this server yet.
         reply if reply.is_nil() => false,
         reply => panic!("{reply:?}"),
     });

@@ -1,5 +1,5 @@
-//! Starts the deployments on which the cost of events is measured. They use the servers' default settings, plus those
-//! that `docs/failures.md` and `docs/setup.md` recommend.
+//! Starts the deployments on which the cost of events, such as restarts, is measured. They use the settings that
+//! `docs/failures.md` and `docs/setup.md` recommend, except where the `Layout` or `Persistence` differs from them.
 
 use std::mem;
 
@@ -59,7 +59,7 @@ fn settings(persistence: Persistence) -> [(&'static str, String); 8] {
         ("lock.max-ttl", MAX_TTL.to_string()),
         ("min-replicas-to-write", "1".to_owned()),
         ("min-replicas-max-lag", "2".to_owned()),
-        // Restore the server defaults that `testkit` overrides.
+        // Restore the server's defaults for these three settings, which `testkit` overrides.
         ("repl-diskless-sync-delay", "5".to_owned()),
         ("save", "3600 1 300 100 60 10000".to_owned()),
         ("shutdown-timeout", "10".to_owned()),
@@ -99,7 +99,8 @@ impl Deployment {
         deployment
     }
 
-    /// A builder for another server with the same settings.
+    /// A builder for another server with this deployment's flavour and `Persistence`. It lacks the settings that a
+    /// layout adds, such as cluster mode.
     pub(super) fn build(&self) -> ServerBuilder {
         build(self.primary().flavour(), self.persistence)
     }

@@ -1,8 +1,8 @@
 //! Verifies the table "The cost of each event" in `docs/guarantees.md`, which supplies the expected results.
 //!
 //! By default each event runs on either Redis or Valkey, with an append-only file. `REDIS_LOCK_EVENTS=all` runs it on
-//! both, with and without that file. Any other value works like `all`, but selects only the table rows whose event
-//! contains that text.
+//! both where possible, with and without that file. Any other value works like `all`, but selects only the table rows
+//! whose event contains that text. Some layouts always use their own persistence.
 
 mod clients;
 mod deployment;
@@ -16,7 +16,7 @@ use testkit::{Flavour, on_servers, root};
 use clients::Clients;
 use deployment::{Deployment, Layout, Persistence};
 
-/// The number of deployments that run concurrently. They are mostly idle.
+/// The maximum number of deployments that one test runs concurrently. It can be high because they are mostly idle.
 const AT_ONCE: usize = 14;
 
 /// Lease lengths in milliseconds. Each scenario in `ROWS` names the one that its clients use. `DEFAULT` is the default
