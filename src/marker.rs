@@ -1,7 +1,7 @@
 //! A marker file that tells the server, at its next start, that its append-only file (AOF) may lack locks.
 //!
-//! The marker is a separate file, because a server without the module cannot load an RDB that contains module data. It
-//! is stored in the AOF's folder, so that a copy of the folder includes the marker.
+//! The marker is a separate file rather than module data in the RDB, because a server without the module could not load
+//! such an RDB. The marker is stored in the AOF's folder, so that a copy of the folder includes it.
 
 use module_api::Context;
 use std::fs::{self, File};

@@ -31,7 +31,8 @@ pub(crate) struct FullServer<M> {
     /// The result of `count_changes` when it was last sampled outside a script. If the counters have changed since, the
     /// running script may have written.
     changes: Option<[u64; 2]>,
-    /// Each client's latest transaction, by client id, if it contains only `LOCK.GUARD` and `HARMLESS` commands.
+    /// The transactions whose guards may be refused for lack of memory, by client id. Each contains only `LOCK.GUARD`
+    /// and `HARMLESS` commands.
     transactions: HashMap<u64, Transaction>,
 }
 

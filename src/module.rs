@@ -329,7 +329,7 @@ impl Locks {
         }
     }
 
-    /// Whether the module needs key events, because it has waiters or active quorum votes.
+    /// Whether the module needs key events, because it has waiters, or tracks a lock as a quorum node.
     fn needs_key_events(&self) -> bool {
         !self.engine.waits.is_empty() || !self.node.is_idle()
     }

@@ -59,8 +59,9 @@ pub(crate) struct Waiter {
 }
 
 impl Waiter {
-    /// Blocks the current command's client. Returns `None` if the server refused, in which case it has already sent an
-    /// error.
+    /// Blocks the current command's client. Returns `None` if the server returns no handle.
+    ///
+    /// Call it only if [`Context::may_block`] is true. See [`Blocked::new`] for the reason.
     pub(crate) fn new(ctx: Context<'_>, returns_owner: bool) -> Option<Self> {
         let client = Blocked::new(ctx)?;
         Some(Self {

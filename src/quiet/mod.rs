@@ -6,7 +6,7 @@
 //! file flags an AOF as incomplete if it was written by a replica, during a quiet time, or without syncing every write.
 //!
 //! A promoted replica may lack the last grants, and the old primary may keep granting for a while. A primary that lost
-//! contact with its [replicas], as in any restart, may have been replaced.
+//! contact with its [replicas] may have been replaced by one of them. A restart also breaks that contact.
 //!
 //! Ordinary grants therefore pause until any lease allowed by `lock.max-ttl` has expired. Quorum votes pause likewise
 //! for `lock.quorum-max-ttl`. After a planned failover, ordinary grants resume sooner if the old primary supplies a
