@@ -101,7 +101,7 @@ impl Image {
     }
 
     fn as_node(&self, ports: [u16; 3]) -> Command {
-        // Generous limits, so that the test also passes on a busy machine.
+        // Allow long leases and slow replies, so that the tests also pass on a busy machine.
         let mut command = self.run("--lock.quorum-max-ttl 600000 --quorum.node-timeout 1000");
         command.envs([
             (

@@ -9,8 +9,8 @@ use nix::sys::signal::Signal::{self, SIGCONT, SIGINT, SIGKILL, SIGSTOP, SIGTERM}
 use std::thread;
 use testkit::{Flavour, Proxy, Server, cli, on_servers, root};
 
-/// The jobs' lease. KILL is sent a tenth of the lease before it ends, and that tenth must be long enough for the delays
-/// of a busy machine.
+/// The jobs' lease. If renewals fail, `redis-lock run` kills its job when a tenth of the lease is left. That margin
+/// must cover the delays of a busy machine.
 const TTL_MS: u32 = 10_000;
 
 /// A job whose child ignores TERM and INT.

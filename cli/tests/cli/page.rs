@@ -1,4 +1,4 @@
-//! Runs the command lines of docs/jobs.md and docs/cli.md.
+//! Runs the lines of docs/jobs.md and docs/cli.md that start with `redis-lock`.
 
 use crate::support::{Expect, Terminal};
 use std::fs;

@@ -12,8 +12,8 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 use testkit::{Proxy, Quorum, Server, cli, on_servers, wait_until};
 
-/// Starts a job that waits for its lock without a timeout. Returns the process and the first line of its standard
-/// error.
+/// Starts a `redis-lock run` that waits for the lock `job` without a timeout. Returns the process and the first line of
+/// its standard error.
 fn wait_for_warning(server: &Server) -> (Wrapper, String) {
     let (reader, writer) = UnixStream::pair().unwrap();
     reader
@@ -175,9 +175,8 @@ on_servers! {
         redis_lock(&server, "run --ttl 30s job -- true").fails(77, "lock.max-ttl");
         redis_lock(&server, "run --at-least 20s job -- true").fails(77, "lock.max-ttl");
         redis_lock(&server, "run --at-least 10s other -- true").succeeds();
-        // The job starts with the default 30 s lease, for which `run` sends TERM when 9 s are left. Lowering
-        // `lock.max-ttl` then caps renewals at 8 s. `run` must scale the 9 s down too, or it would stop the job at
-        // once.
+        // With the default lease of 30 s, `run` sends TERM to the job when 9 s are left. Here `lock.max-ttl` caps the
+        // lease at 12 s, and then at 8 s. `run` must scale the 9 s down too, or it would stop the job.
         let mut holder = Wrapper::holding(&mut redis_lock(&server, "run job --"));
         server.call("CONFIG SET lock.max-ttl 8000");
         let renewals = || server.info_number("lock", "lock_renewals");

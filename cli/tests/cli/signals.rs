@@ -111,8 +111,8 @@ on_servers! {
         assert_eq!(wrapper.status(), None);
     }
 
-    /// After TERM, `redis-lock run` cleans up and then dies of that signal, instead of exiting with a status. systemd
-    /// treats death by TERM as a clean stop, but any non-zero exit status as a failure.
+    /// If TERM interrupts the wait for the lock, or is forwarded to the job and kills it, `redis-lock run` cleans up
+    /// and then dies of TERM too. systemd treats that as a clean stop, but exit status 143 as a failure.
     fn term_ends_the_wrapper_as_it_ends_a_program(flavour) {
         let server = Server::start(flavour);
         let start = |script| Wrapper::start(&mut redis_lock(&server, "run job --"), script);

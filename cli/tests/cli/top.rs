@@ -43,7 +43,8 @@ fn lock<'j>(json: &'j Value, key: &str) -> Option<&'j Value> {
     locks.iter().find(|lock| lock["key"] == key)
 }
 
-/// Creates locks of every kind, and two waiters. Returns the connections, which must stay open.
+/// Creates re-entrant, watched and shared locks, a plain `SET` lock, a lock named [`EVIL`], a list, and two waiters for
+/// `order:17`. Returns the connections, which must stay open.
 fn fill(server: &Server) -> Vec<Raw> {
     let mut client = server.raw();
     let replies = client.pipeline([

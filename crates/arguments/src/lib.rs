@@ -156,7 +156,7 @@ pub struct Options<'a> {
     pub key: Option<&'a [u8]>,
     /// The mode that `SHARED` or `LIMIT` stands for.
     pub shared: Option<Mode>,
-    /// `QUEUE`: how long to keep the request's place in the queue. 0 leaves the queue.
+    /// `QUEUE`: how long to keep the request's place in the queue. With 0, the request gives up its place.
     pub keep_ms: Option<u64>,
     /// `NOTIFY`: the Pub/Sub channel for announcing the grant.
     pub channel: Option<&'a [u8]>,
@@ -164,8 +164,8 @@ pub struct Options<'a> {
     pub place: Option<Place<'a>>,
 }
 
-/// A position in a quorum lock's queue, written as `keep:since:id`: how long to keep the position, when the request
-/// began to wait, and the waiter's id.
+/// A position in a quorum lock's queue, written as `keep:since:id`. `keep` is how many milliseconds the node keeps the
+/// position after notifying the waiter. `since` is when the request began to wait, and `id` identifies its coordinator.
 #[derive(Clone, Copy, Debug)]
 pub struct Place<'a> {
     pub keep_ms: u64,

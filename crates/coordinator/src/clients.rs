@@ -1,7 +1,7 @@
 //! Blocks clients while their requests run, and drives those requests from the server's event loop.
 //!
-//! Everything runs on the main thread, over non-blocking connections. Messages to the nodes are written in one batch
-//! before the loop sleeps.
+//! Requests run on the main thread, over non-blocking connections. Messages to the nodes are normally written in one
+//! batch before the loop sleeps.
 
 use super::coordinator::{Done, Finished, Job, LogLine, Number};
 use super::error::Error;
@@ -265,7 +265,7 @@ impl Clients {
     }
 
     /// Writes pending messages to the nodes, and unblocks the clients whose requests have finished. Call it before the
-    /// server sleeps. Returns whether there was any work.
+    /// server sleeps. Does nothing and returns false if `needs_flush` is not set.
     pub(crate) fn flush(&mut self) -> bool {
         if !mem::take(&mut self.needs_flush) {
             return false;

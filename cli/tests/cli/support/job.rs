@@ -11,8 +11,8 @@ use std::thread;
 use std::time::Duration;
 use testkit::{Server, wait_at_most, wait_until};
 
-/// How long to wait for a job's output or exit. This is longer than the leases that tests wait out, but shorter than
-/// the `sleep 90` in the jobs.
+/// How long to wait for a job's output or exit. It is long enough for the tests' short leases to expire. It is shorter
+/// than the `sleep 90` in the jobs, so a job that should have been stopped fails the test.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running `redis-lock run` or `with-lock` process. Dropping it kills that process, and closes the job's standard

@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::mem;
 use std::rc::Rc;
 
-/// The maximum number of queued messages. A node remembers the last 10,000 ended attempts in order to refuse their late
-/// votes, and each resent message can displace one of them. With this limit, a full backlog displaces at most a fifth.
+/// The maximum number of queued messages. A node remembers its last 10,000 ended acquire attempts, so that it can
+/// refuse a `VOTE` that arrives late. Each resent message can evict one of those entries, so the limit is kept well
+/// below that number.
 const CAPACITY: usize = 2_000;
 
 /// A message whose key is longer than this is not queued. That limits the memory that a backlog can use.
@@ -25,15 +26,15 @@ pub(super) struct Cleanup {
     pub(super) round: RoundId,
     pub(super) job: Rc<Job>,
     pub(super) message: Message,
-    /// The approximate time of the grant, by which the backlog is ordered. It is the hold's token, since tokens are
-    /// timestamps. If the token is unknown, it is the time at which this entry was created.
+    /// The approximate time of the grant, by which the backlog is ordered. If `job` is a release with a token, this is
+    /// that token, since tokens are timestamps. Otherwise it is the time at which this entry was created.
     pub(super) granted: Token,
 }
 
 /// The `UNVOTE` and `END` messages that one node has not acknowledged.
 #[derive(Default)]
 pub(super) struct Backlog {
-    /// Sent once and timed out, on a connection that may still deliver the reply.
+    /// Messages that were sent once and timed out. Their replies may still arrive, so they are not resent yet.
     pub(super) overdue: HashMap<RoundId, Cleanup>,
     /// Waiting to be resent, earliest grant first.
     queued: BTreeMap<(Token, RoundId), Cleanup>,

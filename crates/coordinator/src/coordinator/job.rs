@@ -20,18 +20,18 @@ pub(crate) struct Job {
     pub(crate) key: Vec<u8>,
     pub(crate) owner: Vec<u8>,
     pub(crate) task: Task,
-    /// Whether an acquire asks for a share.
+    /// Whether the request is an acquire with `SHARED`.
     pub(crate) wants_share: bool,
-    /// For a renewal, the attempts (ids of holds) that nodes reported as shared, so that a missing hold is restored in
-    /// the right mode. One flag would not do, because a node outside the majority may have a stale hold of the same
-    /// owner in the other mode.
+    /// For a renewal, the ids of the holds that nodes reported as shared. A renewal restores its hold on nodes that
+    /// lack it, and must do so in the right mode. One flag would not do, because a node outside the majority may have a
+    /// stale exclusive hold of an owner that now shares the lock, or vice versa.
     pub(crate) found_shares: RefCell<Vec<Attempt>>,
     /// Whether the reply includes the owner, because the server generated it.
     pub(crate) returns_owner: bool,
 }
 
 impl Job {
-    /// Creates a job with the defaults: it does not ask for a share, and its reply does not include the owner.
+    /// Creates a job without `SHARED`, whose reply does not include the owner.
     pub(crate) fn new(key: &[u8], owner: &[u8], task: Task) -> Self {
         Self {
             key: key.to_vec(),
@@ -88,7 +88,7 @@ impl Task {
     }
 
     /// The pause before a waiter's next round: `delay`, capped at the rest of its timeout. `elapsed` is the age of the
-    /// request. Returns `None` if no further round is allowed.
+    /// request. Returns `None` if the timeout has passed, or if the task is not a blocking acquire.
     pub(super) fn pause(&self, elapsed: Duration, delay: Duration) -> Option<Duration> {
         let Self::Acquire { timeout, .. } = self else {
             return None;

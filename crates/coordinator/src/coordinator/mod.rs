@@ -1,4 +1,5 @@
-//! The state machine that runs client requests as rounds. It does no I/O, and time is an argument.
+//! The state machine that runs client requests as rounds. A round is one try to get a majority of the nodes to agree.
+//! The state machine does no I/O, and its callers pass in the time.
 //!
 //! The inputs of a [`Coordinator`] are client requests, node replies and the time. Its outputs are messages for the
 //! nodes and results for the clients.
@@ -54,7 +55,7 @@ use survey::Survey;
 use uuid::Uuid;
 use watch::{Probe, status_request};
 
-/// How long acquires wait after startup for the nodes to report their clocks.
+/// The longest that an acquire waits for the nodes' first clock readings, which are used to correct its token.
 const CLOCK_SYNC_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Matches a node's reply to the message that caused it.
@@ -69,7 +70,8 @@ pub(super) struct Tag {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Purpose {
     Round(Message),
-    /// A `STATUS` to a node that was unreachable. The enclosed vote is sent only if the node replies in time.
+    /// A `STATUS` that is sent to an unresponsive node in place of the enclosed `VOTE`. Its result decides whether the
+    /// `VOTE` follows: see [`Coordinator::before_vote`].
     BeforeVote(Message),
     /// A periodic `STATUS`, with the time at which it was sent.
     Probe(MonotonicMicros),
@@ -121,7 +123,7 @@ pub(super) struct Coordinator {
     rounds: HashMap<RoundId, Running>,
     surveys: HashMap<RoundId, Survey>,
     overdue: HashMap<RoundId, Overdue>,
-    /// The number of late votes since [`take_slow_votes`](Self::take_slow_votes).
+    /// The number of votes that arrived after the node timeout. [`take_slow_votes`](Self::take_slow_votes) resets it.
     slow_votes: u64,
     due: BTreeSet<(MonotonicMicros, Due)>,
     outgoing: Vec<Outbound<Tag>>,
@@ -133,8 +135,8 @@ pub(super) struct Coordinator {
 pub(super) struct Pending {
     job: Rc<Job>,
     start: MonotonicMicros,
-    /// The first token that the request proposed. It is the request's arrival time, by which the nodes order their
-    /// queues.
+    /// The first token that the request proposed. Tokens are timestamps, so this serves as the request's arrival time,
+    /// by which the nodes order their queues.
     since: Option<Token>,
     stage: Stage,
     /// The request's latest round.
@@ -280,7 +282,7 @@ impl Coordinator {
         mem::take(&mut self.done)
     }
 
-    /// How many votes came late since the last call.
+    /// Returns the number of votes that arrived after the node timeout, and resets the count.
     pub(super) fn take_slow_votes(&mut self) -> u64 {
         mem::take(&mut self.slow_votes)
     }
@@ -316,7 +318,7 @@ impl Coordinator {
         }
     }
 
-    /// The requests that another coordinator has to [`adopt`](Self::adopt).
+    /// Drains the requests that this coordinator's replacement has to [`adopt`](Self::adopt) after a settings change.
     pub(super) fn take_moved(&mut self) -> Vec<(Number, Pending)> {
         mem::take(&mut self.moved)
     }
@@ -332,7 +334,8 @@ impl Coordinator {
         self.begin_round(number, now);
     }
 
-    /// Cancels the request of a client that disconnected before its reply, and releases any grant.
+    /// Forgets the request of a client that disconnected before its reply. An acquire is cancelled, and any grant is
+    /// released. A renewal or release runs to its end.
     pub(super) fn client_gone(&mut self, number: Number, now: MonotonicMicros) {
         let Some(pending) = self.requests.remove(&number) else {
             return;
@@ -416,8 +419,8 @@ impl Coordinator {
     }
 
     /// Continues a `vote` that was held back because its node was unresponsive. The node was sent `STATUS` first, and
-    /// `sent` is the result. If the `STATUS` went unanswered or the round is already decided, the vote counts as
-    /// failed. Otherwise the vote is sent now.
+    /// `sent` is the result. If `sent` is `Unknown` or the round is already decided, the vote counts as failed.
+    /// Otherwise the vote is passed to `execute_steps` again.
     fn before_vote(&mut self, tag: Tag, vote: Message, sent: Sent, now: MonotonicMicros) {
         let open = self.rounds.get_mut(&tag.round);
         match (open.filter(|running| running.round.is_undecided()), sent) {
@@ -458,7 +461,6 @@ impl Coordinator {
         }
     }
 
-    /// Begins a round of a request.
     fn begin_round(&mut self, number: Number, now: MonotonicMicros) {
         if let Some((round, steps)) = self.open_round(number, now) {
             self.execute_steps(round, steps, now);

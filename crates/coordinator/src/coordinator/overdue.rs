@@ -1,4 +1,5 @@
-//! Handles the links' reports, and waits for replies beyond the node timeout.
+//! Handles the replies and timeouts that the node connections (links) report. Some replies are awaited beyond the node
+//! timeout.
 
 use super::watch::contact_of;
 use super::{Coordinator, Due, Purpose, RoundId, Tag};
@@ -133,8 +134,9 @@ impl Coordinator {
         Some(messages.remove(index).1)
     }
 
-    /// Sends a message that was held up by a slow login, but only if its client still waits for the round. Otherwise a
-    /// vote could arrive after its `UNVOTE`, or a release without a token after the owner's next vote.
+    /// Sends a message that timed out unsent while its connection was being set up. A round's message is sent only if
+    /// the round is undecided and its client still waits. Otherwise a `VOTE` could arrive after its `UNVOTE`, or a
+    /// release without a token could end the owner's next hold.
     fn send_again(&mut self, tag: Tag, sent: Sent, now: MonotonicMicros) {
         let Purpose::Round(message) = tag.purpose else {
             return self.ask_for_survey(tag);

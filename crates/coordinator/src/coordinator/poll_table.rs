@@ -5,8 +5,9 @@ use super::running::RoundId;
 use quorum::round::NodeSet;
 use std::collections::{HashSet, VecDeque};
 
-/// The maximum number of polls (periodic retries of waiters) in flight to a slow node. With owner names as long as the
-/// client packages use, this many fit into the 16 KB that a server reads from a socket at once.
+/// The maximum number of polls (periodic retries of waiters) in flight to a slow node. The limit keeps polls from
+/// delaying renewals on the same connection. With the client packages' owner names, this many polls fit into the 16 KB
+/// that a server reads from a socket at once.
 const AT_ONCE: usize = 32;
 
 /// The polls that are in flight to slow nodes, or postponed.

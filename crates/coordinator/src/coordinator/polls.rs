@@ -64,8 +64,9 @@ impl Coordinator {
         full.count() == 0 || self.health.can_spare(full, now)
     }
 
-    /// Turns a new round into a poll. It skips nodes that have too many polls in flight, and if the lock is free on
-    /// only a minority, it undoes its votes there at once. Returns extra steps to execute after sending the votes.
+    /// Turns a new round into a poll, which skips the nodes that have too many polls in flight. If
+    /// `Turn::free_minority` says that the lock is free on only a minority, the poll undoes its votes on those nodes at
+    /// once. Returns extra steps to execute after sending the votes.
     fn restrict_poll(&mut self, round: RoundId, now: MonotonicMicros) -> Vec<Step> {
         let Some(running) = self.rounds.get_mut(&round) else {
             return Vec::new();

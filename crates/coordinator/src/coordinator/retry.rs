@@ -10,11 +10,12 @@ use quorum::tie::Next;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// How long a refused non-blocking acquire waits for the nodes that are slower than the majority.
+/// The longest that a non-blocking acquire waits for the remaining nodes after its round was refused. A late vote for
+/// the request suggests a tie with another request, which is worth a retry.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// The longest pause between a waiter's periodic retries (polls) while the nodes are fast. It limits the delay that a
-/// lost notification causes.
+/// The longest pause between a waiter's periodic retries (polls), unless the nodes are slow or the configured retry
+/// delay is longer. It limits the delay that a lost notification causes.
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Coordinator {
@@ -74,7 +75,8 @@ impl Coordinator {
         true
     }
 
-    /// Ends or shortens a request's pause if new replies or notifications allow that.
+    /// Re-evaluates a paused request after a reply, a notification or another event, and ends or shortens its pause if
+    /// the request need not wait that long.
     pub(super) fn recheck_pause(&mut self, number: Number, now: MonotonicMicros) {
         let Some(pending) = self.requests.get(&number) else {
             return;
@@ -202,7 +204,7 @@ impl Coordinator {
     }
 }
 
-/// The longest pause after a round that has found the lock held everywhere. It grows with the time that the round took.
+/// The limit on a waiter's backoff after a round that found the lock free on no node. A slow round raises the limit.
 fn max_poll_interval(running: &Running, now: MonotonicMicros) -> Duration {
     let took = now.0.saturating_sub(running.round.start().0);
     let rest = MAX_POLL_INTERVAL.max(4 * Duration::from_micros(took.min(LONGEST_WAIT)));

@@ -38,7 +38,8 @@ pub(super) struct Running {
     pub(super) left_out: NodeSet,
     /// The first error of each node, or why it did not reply.
     reasons: Vec<Option<String>>,
-    /// Whether the round no longer has to be kept in order to undo its grant if the client disconnects.
+    /// Whether the request is done with this round. Until then the round is kept, so that its grant can be undone if
+    /// the client disconnects.
     pub(super) is_settled: bool,
 }
 
@@ -90,10 +91,11 @@ impl Running {
         (reply, self.round.replied(node, reply, now))
     }
 
-    /// What depends on the outstanding replies, which determines how long they are awaited.
+    /// Returns how much the round's outstanding replies matter, which determines how long they are awaited.
     ///
-    /// They can matter even after the outcome. A renewal has to learn which nodes lack the lock, in order to restore it
-    /// there. A waiter has to learn the same, so that its votes do not occupy those nodes and prevent that repair.
+    /// Replies can matter even after the round is decided. A renewal has to learn which nodes lack the lock, in order
+    /// to restore it there. A waiter also has to know those nodes, so that its votes do not take the lock there and
+    /// keep the holder from restoring it.
     pub(super) fn stake(&self) -> Stake {
         let task = self.job.task;
         if self.outcome.is_some() && (matches!(task, Task::Renew { .. }) || task.is_blocking()) {

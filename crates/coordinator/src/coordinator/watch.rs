@@ -1,4 +1,5 @@
-//! Probes each node with `STATUS` once a second, even when idle, to learn whether it votes and to read its clock.
+//! Probes each node with `STATUS` once a second, even without client requests. The reply says whether the node takes
+//! part in votes, and gives the node's time.
 
 use super::{Coordinator, Purpose, RoundId, Tag};
 use crate::link::{Outbound, Report, Sent};

@@ -1,8 +1,8 @@
-//! Establishes a connection: DNS lookup, TCP connect, then TLS handshake and login. Each step has its own timeout, so
-//! connecting succeeds in time for any node whose round trip is within the node timeout.
+//! Establishes a connection: DNS lookup, TCP connect, then TLS handshake and login. Each step has its own timeout,
+//! because together they can take several round trips, while the node timeout is meant to cover one.
 //!
-//! A connection is closed when its host name resolves to a new address. Otherwise coordinators that connected at
-//! different times would treat different servers as the same node.
+//! A connection is closed when its host name resolves only to other addresses than the connected one. Otherwise
+//! coordinators that connected at different times would treat different servers as the same node.
 
 use super::super::transport::Transport;
 use super::host::Socket;

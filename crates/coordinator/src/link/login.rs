@@ -55,7 +55,8 @@ impl Login {
         }
     }
 
-    /// The timeout for the reply to `HELLO`, in microseconds. A TLS 1.2 handshake adds two round trips.
+    /// The timeout for the reply to `HELLO`, in microseconds. It allows one node timeout per round trip: one for
+    /// `HELLO` and, with TLS, two more for a TLS 1.2 handshake.
     pub(super) fn duration(&self) -> u64 {
         let round_trips = if self.tls.is_some() { 3 } else { 1 };
         self.timeout.saturating_mul(round_trips)
