@@ -236,7 +236,7 @@ mod tests {
     /// After a stall, grants are paused for `STALL_RECOVERY_MS`. The stall must be detected by the wall clock alone,
     /// since the monotonic clock can stop while a virtual machine is paused.
     #[test]
-    fn a_server_that_stood_still_grants_nothing_until_it_has_looked_around() {
+    fn a_server_pauses_grants_after_a_stall() {
         let mut quiet = Quiet::default();
         assert_eq!(quiet.left(now(9_000, 0)), 0);
         quiet.heartbeat(true, now(10_000, 0));

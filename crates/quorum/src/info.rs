@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn who_says_nothing_could_make_it_a_majority_or_not() {
+    fn a_silent_node_leaves_the_majority_undecided() {
         for (nodes, expected) in [
             (vec![alone("a", 5, 9), silent(), free()], State::Unknown),
             (vec![shared(&["a"], 5, 9), silent(), free()], State::Unknown),

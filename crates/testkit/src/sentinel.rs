@@ -52,7 +52,7 @@ fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
         }
         is_done.then_some(())
     });
-    outcome.unwrap_or_else(|| panic!("waited {LIMIT:?} in vain for {what}"));
+    outcome.unwrap_or_else(|| panic!("timed out after {LIMIT:?} waiting for {what}"));
 }
 
 /// Three Sentinels that monitor one primary under the name `locks`. They are killed on drop.

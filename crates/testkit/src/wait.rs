@@ -31,7 +31,8 @@ pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
 /// Polls until `look` returns a value. Panics after [`deadline`], with `what` in the message.
 pub fn wait_for<T>(what: &str, look: impl FnMut() -> Option<T>) -> T {
     let limit = deadline();
-    wait_at_most(limit, look).unwrap_or_else(|| panic!("waited {limit:?} in vain for {what}"))
+    wait_at_most(limit, look)
+        .unwrap_or_else(|| panic!("timed out after {limit:?} waiting for {what}"))
 }
 
 /// Polls until `look` returns a value. Returns `None` after `limit`.

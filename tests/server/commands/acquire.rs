@@ -674,7 +674,7 @@ on_every_server! {
         assert_eq!(*server.call("LOCK.INFO none").field("owners"), Reply::Array(vec![]));
     }
 
-    fn info_counts_those_who_wait(flavour) {
+    fn info_counts_waiters(flavour) {
         let server = Server::start(flavour);
         acquire(&server, "k");
         let mut waiter = server.raw();

@@ -736,7 +736,7 @@ on_every_server! {
     }
 
     /// A guarded command can modify the lock's own key. This wakes waiters just as the unguarded command would.
-    fn a_guarded_command_that_ends_the_lock_wakes_who_waits(flavour) {
+    fn a_guarded_command_that_ends_the_lock_wakes_a_waiter(flavour) {
         let server = Server::start(flavour);
         for command in [
             "DEL lock",
@@ -1302,7 +1302,7 @@ on_every_server! {
         assert_eq!(server.dbsize(), 0);
     }
 
-    fn who_watches_or_tracks_a_key_hears_of_guarded_writes(flavour) {
+    fn a_client_that_watches_or_tracks_a_key_hears_of_guarded_writes(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
         server.call("SET {lock}k v");

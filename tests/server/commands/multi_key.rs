@@ -91,7 +91,7 @@ const TAKEN: [(&str, &str); 7] = [
     ("plain", "SET {x}taken h PX 600000"),
     ("plain for ever", "SET {x}taken h"),
     ("hash", "HSET {x}taken h 1"),
-    ("the asker's own", "LOCK.ACQUIRE {x}taken o 600000"),
+    ("the requester's own", "LOCK.ACQUIRE {x}taken o 600000"),
 ];
 
 /// Command sequences that end the hold of owner `a` on lock `x`.
@@ -131,7 +131,7 @@ fn ask(server: &Server, client: &mut Raw, key: &str, owner: &str, request: &str)
 on_every_server! {
     /// Releasing thousands of locks stays fast while a multi-key request waits for all of them. Each release checks
     /// whether that request can be granted. If every check read all its locks, the test would take minutes.
-    fn locks_are_given_up_one_by_one_before_one_who_waits_for_thousands(flavour) {
+    fn locks_are_given_up_one_by_one_before_a_client_that_waits_for_thousands(flavour) {
         const LOCKS: usize = 5_000;
         let server = Server::start(flavour);
         assert_eq!(server.call(("CONFIG", "SET", "lock.max-keys", LOCKS)), "OK");
@@ -518,7 +518,7 @@ on_every_server! {
 
     /// A multi-key waiter holds nothing until its last lock becomes free, and is then granted all of them. The test
     /// frees that lock in each of the ways in `ENDS`.
-    fn who_waits_is_granted_when_the_last_lock_is_free(flavour) {
+    fn a_waiter_is_granted_when_the_last_lock_is_free(flavour) {
         let server = Server::start(flavour);
         for end in ENDS {
             for keys in ["x {x}free {x}y", "{x}y x {x}free"] {
@@ -540,7 +540,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    fn who_waits_is_granted_when_a_holder_of_another_kind_is_gone(flavour) {
+    fn a_waiter_is_granted_when_a_holder_of_another_kind_is_gone(flavour) {
         let server = Server::start(flavour);
         for (what, take, end) in [
             ("the last reader", "LOCK.ACQUIRE x h 600000 SHARED", "LOCK.RELEASE x h"),
@@ -730,7 +730,7 @@ on_every_server! {
     }
 
     /// When a multi-key waiter leaves, its free locks go to the requests queued behind it.
-    fn who_leaves_lets_those_behind_have_what_is_free(flavour) {
+    fn a_client_that_leaves_lets_those_behind_have_what_is_free(flavour) {
         let server = Server::start(flavour);
         for way in WAYS {
             take(&server, "x", "a");
@@ -771,7 +771,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    fn who_leaves_from_the_middle_changes_nothing_for_the_others(flavour) {
+    fn a_client_that_leaves_from_the_middle_changes_nothing_for_the_others(flavour) {
         let server = Server::start(flavour);
         take(&server, "x", "a");
         let mut first = wait_for_all(&server, "x {x}y", "m");
@@ -1129,7 +1129,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    fn who_waits_for_several_is_sent_away_when_the_server_becomes_a_replica(flavour) needs(replicaof) {
+    fn a_waiter_for_several_is_rejected_when_the_server_becomes_a_replica(flavour) needs(replicaof) {
         let server = Server::start(flavour);
         take(&server, "x", "a");
         let waiting = [wait_for_all(&server, "x y", "m"), wait_for_all(&server, "y z", "n")];

@@ -48,7 +48,7 @@ fn error(text: &str) -> Reply {
 }
 
 on_every_server! {
-    fn readers_hold_a_lock_side_by_side_and_a_writer_alone(flavour) {
+    fn readers_share_a_lock_and_a_writer_holds_it_exclusively(flavour) {
         let server = Server::start(flavour);
         let mut last = 0;
         for owner in ["a", "b", "c"] {
@@ -162,7 +162,7 @@ on_every_server! {
 
     /// A holder that asks to wait for its own lock, and cannot re-enter it, gets `DEADLOCK` at once because it would
     /// wait for itself.
-    fn who_holds_and_asks_to_wait_is_told_of_the_deadlock_at_once(flavour) {
+    fn a_client_that_holds_and_asks_to_wait_is_told_of_the_deadlock_at_once(flavour) {
         let server = Server::start(flavour);
         let mut client = server.raw();
         share(&server, "a");

@@ -481,7 +481,7 @@ on_every_server! {
     }
 
     /// A lease that expired while the server was frozen is not revived, and the lock goes to the next waiter.
-    fn a_server_that_stood_still_renews_no_expired_lease(flavour) {
+    fn a_lease_that_expired_during_a_stall_is_not_renewed(flavour) {
         let server = Server::start(flavour);
         let mut next = server.raw();
         for waits in [false, true] {
@@ -623,8 +623,8 @@ on_every_server! {
         assert_eq!(watchdogs(&server), 0);
         // A waiter that times out or disconnects before it is granted the lock must not start a watch.
         assert!(server.call("LOCK.ACQUIRE k o 600000").as_int() > 0);
-        let in_vain = format!("LOCK.ACQUIRE k w {TTL} BLOCK 1 WATCHDOG");
-        assert!(server.raw().call(in_vain).is_nil());
+        let short_wait = format!("LOCK.ACQUIRE k w {TTL} BLOCK 1 WATCHDOG");
+        assert!(server.raw().call(short_wait).is_nil());
         let mut waiter = server.raw();
         waiter.send(&request);
         server.wait_for_blocked(1);

@@ -97,7 +97,7 @@ fn lock(server: &Server) -> i64 {
 }
 
 on_every_server! {
-    fn who_may_lock_may_run_no_other_command(flavour) {
+    fn a_client_that_may_lock_may_run_no_other_command(flavour) {
         let server = Server::start(flavour);
         let mut client = login(&server, "worker", &format!("~lock:* {}", may_lock(flavour)));
         // These commands are always allowed, even before authentication.
@@ -140,7 +140,7 @@ on_every_server! {
         }
     }
 
-    fn a_guard_gives_who_may_lock_nothing_more(flavour) {
+    fn a_guard_gives_a_lock_user_no_further_permissions(flavour) {
         let server = Server::start(flavour);
         let token = lock(&server);
         let rules = format!("~lock:* {}", may_lock(flavour));
@@ -333,7 +333,7 @@ on_every_server! {
     }
 
     /// A user with only the lock commands and `INFO` cannot read the password.
-    fn the_password_of_the_nodes_is_closed_to_who_may_lock(flavour) {
+    fn the_password_of_the_nodes_is_hidden_from_lock_users(flavour) {
         let server = Server::build(flavour).config("quorum.password", SECRET).start();
         let token = lock(&server);
         let mut client = login(&server, "worker", &format!("~lock:* {} +info", may_lock(flavour)));

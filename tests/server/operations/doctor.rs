@@ -209,7 +209,7 @@ on_every_server! {
         }
     }
 
-    fn the_next_start_is_foretold_on_one_server_and_in_a_cluster(flavour) needs(own_config) {
+    fn the_next_start_is_predicted_on_one_server_and_in_a_cluster(flavour) needs(own_config) {
         for is_cluster in ["no", "yes"] {
             let build = Server::build(flavour).without_follower().config("cluster-enabled", is_cluster);
             let server = build.config("cluster-port", &testkit::free_port().to_string()).start();

@@ -157,7 +157,7 @@ on_every_server! {
     }
 
     /// Waiters must not use up `maxclients`, or the holder could not connect to release.
-    fn those_who_wait_leave_connections_for_those_who_release(flavour) {
+    fn waiters_leave_connections_free_for_releases(flavour) {
         let server = Server::build(flavour).config("maxclients", "50").start();
         assert!(server.call(("LOCK.ACQUIRE", "k", "o", LONG)).as_int() > 0);
         let mut waiting = Vec::new();
@@ -199,7 +199,7 @@ on_every_server! {
 
     /// A waiter that has lost access to the key gets `NOPERM`, and the lock goes to the next waiter. Permissions are
     /// checked again at the grant, as for `BLPOP`.
-    fn who_may_not_use_a_lock_any_more_is_not_granted_it(flavour) {
+    fn a_client_that_may_not_use_a_lock_any_more_is_not_granted_it(flavour) {
         let server = Server::start(flavour);
         for change in ["resetkeys ~other:*", "resetkeys"] {
             let token = server.call(("LOCK.ACQUIRE", "k", "o", LONG)).as_int();
@@ -217,7 +217,7 @@ on_every_server! {
         }
     }
 
-    fn who_may_not_use_one_of_several_locks_any_more_sends_nobody_else_away(flavour) {
+    fn losing_access_to_one_of_several_locks_fails_no_other_waiter(flavour) {
         let server = Server::start(flavour);
         assert!(server.call(("LOCK.ACQUIRE", "{k}1", "o", LONG)).as_int() > 0);
         let mut former = login(&server, "former", "~* +@all");

@@ -399,7 +399,7 @@ fn count_waits(server: &Server, client: &mut Raw, ledger: &mut Ledger<'_>) {
     let passed_on = "contended_keys -1, handovers 1, releases 1, waiters -1";
     ledger.counts("a release", passed_on);
     assert!(client.call("LOCK.ACQUIRE k x 100000 BLOCK 1").is_nil());
-    ledger.counts("a wait in vain", "timeouts 1");
+    ledger.counts("a wait that times out", "timeouts 1");
     let id = client.id();
     client.send("LOCK.ACQUIRE k x 100000 BLOCK 0");
     server.wait_for_blocked(1);
@@ -667,7 +667,7 @@ on_every_server! {
         assert!(told(&mut events).is_empty());
     }
 
-    fn who_leaves_or_is_refused_causes_no_event(flavour) {
+    fn a_client_that_leaves_or_is_refused_causes_no_event(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE k o 100000");
         let mut events = server.events();

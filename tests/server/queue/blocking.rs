@@ -200,7 +200,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    fn who_waited_in_vain_is_gone(flavour) {
+    fn a_waiter_that_times_out_leaves_the_queue(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE k a 600000");
         let (mut resp2, mut resp3) = (server.raw(), server.raw_resp3());

@@ -279,7 +279,7 @@ on_every_server! {
 
     /// A shared request can close a deadlock cycle even though it is compatible with the holders, because it would
     /// queue behind a writer that waits for them.
-    fn who_stands_behind_a_writer_waits_for_all_that_he_waits_for(flavour) {
+    fn a_waiter_behind_a_writer_also_waits_for_the_writers_blockers(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE {x}z a 600000");
         for owner in ["p", "q"] {
@@ -296,7 +296,7 @@ on_every_server! {
     }
 
     /// A free lock can be part of a cycle if a multi-key request is ahead in its queue.
-    fn who_stands_before_is_in_the_cycle(flavour) {
+    fn an_earlier_waiter_is_in_the_cycle(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE {x}y h 600000");
         let mut several = waiter(&server, "LOCK.MACQUIRE 2 x {x}y m 600000 BLOCK 0");
@@ -345,7 +345,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    fn those_who_share_a_lock_are_in_the_cycle(flavour) {
+    fn holders_of_a_shared_lock_are_in_the_cycle(flavour) {
         let server = Server::start(flavour);
         for (lock, owner, mode) in
             [("{x}s", "r1", "SHARED"), ("{x}s", "r2", "SHARED"), ("{x}s", "r3", "LIMIT 9"), ("{x}z", "w", "")]
@@ -466,7 +466,7 @@ on_every_server! {
 
     /// Waiting for a permit (`LIMIT`) is not a deadlock when one holder waits for the requester, because any other
     /// holder may free a permit.
-    fn who_wants_a_permit_waits_without_a_search(flavour) {
+    fn a_client_that_wants_a_permit_waits_without_a_search(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE {x}z a 600000");
         for owner in ["p1", "p2"] {

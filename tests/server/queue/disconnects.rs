@@ -250,7 +250,7 @@ on_every_server! {
         release_last(&server, "b");
     }
 
-    fn all_waiters_are_sent_away_when_the_server_becomes_a_replica(flavour) needs(replicaof) {
+    fn all_waiters_are_rejected_when_the_server_becomes_a_replica(flavour) needs(replicaof) {
         let server = Server::start(flavour);
         let (first, second, _) = contended(&server);
         assert!(server.call(("LOCK.ACQUIRE", "l", "a", LONG)).as_int() > 0);

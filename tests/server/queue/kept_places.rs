@@ -44,7 +44,7 @@ on_every_server! {
 
     /// A client that polls with `BLOCK` and `QUEUE` keeps its queue position between polls, although no connection is
     /// blocked then.
-    fn who_polls_keeps_the_place_between_two_questions(flavour) {
+    fn a_polling_client_keeps_its_place_between_requests(flavour) {
         let server = Server::start(flavour);
         take(&server);
         let mut client = server.raw();

@@ -332,7 +332,7 @@ on_every_server! {
         nothing_is_left(&server);
     }
 
-    fn a_renewal_keeps_those_who_wait_waiting(flavour) {
+    fn a_renewal_keeps_waiters_blocked(flavour) {
         let server = Server::start(flavour);
         let mut client = server.raw();
         client.call("LOCK.ACQUIRE k a 60000 LIMIT 1");
@@ -632,7 +632,7 @@ on_every_server! {
         nothing_is_left(&server);
     }
 
-    fn all_who_wait_for_shares_leave_a_server_that_becomes_a_replica(flavour) needs(replicaof) {
+    fn all_waiters_for_shares_leave_a_server_that_becomes_a_replica(flavour) needs(replicaof) {
         let server = Server::start(flavour);
         share(&server, "a");
         let waiting = [("w", ""), ("b", "SHARED"), ("c", "LIMIT 2")];
@@ -649,7 +649,7 @@ on_every_server! {
         assert_eq!(server.call("LOCK.ACQUIRE k b 1 SHARED").error_code(), Some("READONLY"));
     }
 
-    fn who_waits_for_what_is_no_lock_any_more_is_told(flavour) {
+    fn a_waiter_for_what_is_no_lock_any_more_is_told(flavour) {
         let server = Server::start(flavour);
         for command in ["RENAME {k}board k", "COPY {k}board k REPLACE"] {
             server.call("ZADD {k}board 10 anna");

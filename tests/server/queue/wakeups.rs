@@ -660,7 +660,7 @@ on_every_server! {
     }
 
     /// The module can be unloaded after a grant that `CLIENT PAUSE` delayed, which shows that no timer is left pending.
-    fn no_alarm_is_left_of_a_pause(flavour) {
+    fn a_pause_leaves_no_timer_behind(flavour) {
         let server = Server::build(flavour).aof().start();
         assert!(server.call("LOCK.ACQUIRE k a 100000").as_int() > 0);
         let (mut first, _) = waiter_with_id(&server, 1, "k", "b", 0);

@@ -420,7 +420,7 @@ on_every_server! {
         wait_free(&quorum);
     }
 
-    fn who_waits_at_a_server_that_becomes_a_replica_is_told(flavour) needs(replicaof) {
+    fn a_waiter_at_a_server_that_becomes_a_replica_is_told(flavour) needs(replicaof) {
         let quorum = Quorum::start(flavour, 3);
         let token = take(&quorum[1], "a");
         wait_held(&quorum, "a", token);

@@ -105,7 +105,7 @@ on_every_server! {
         assert_eq!(node.info_number("quorum", "quorum_queue_full"), 2);
     }
 
-    fn who_waits_in_vain_gets_nothing_and_leaves_nothing(flavour) {
+    fn a_waiter_that_times_out_gets_nothing_and_leaves_nothing(flavour) {
         let quorum = Quorum::start(flavour, 3);
         let token = take(&quorum[0], "a");
         let start = Instant::now();
@@ -117,7 +117,7 @@ on_every_server! {
         wait_free(&quorum);
     }
 
-    fn readers_hold_side_by_side_and_keep_writers_out(flavour) {
+    fn readers_share_a_lock_and_keep_writers_out(flavour) {
         let quorum = Quorum::start(flavour, 5);
         let shared = |node: &Server, owner: &str| {
             token(&node.call(("LOCK.QACQUIRE", "k", owner, LONG, "SHARED")))
@@ -142,7 +142,7 @@ on_every_server! {
         wait_held(&quorum, "w", writer);
     }
 
-    fn an_owner_is_made_for_who_wants_one(flavour) {
+    fn an_owner_is_generated_on_request(flavour) {
         let quorum = Quorum::start(flavour, 3);
         let reply = ask(&quorum[0], "*");
         let [token, validity, owner] = reply.items() else {

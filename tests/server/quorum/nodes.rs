@@ -167,7 +167,7 @@ on_every_server! {
         assert_eq!(vote(&node, "o", LONG, 5, 8, "").error_code(), Some("WRONGTYPE"));
     }
 
-    fn shares_of_several_attempts_stand_side_by_side(flavour) {
+    fn shares_of_several_attempts_coexist(flavour) {
         let node = node(flavour);
         let first = vote(&node, "a", LONG, proposal(), 1, "SHARED").as_int();
         let second = vote(&node, "b", LONG, 5, 2, "SHARED").as_int();
@@ -567,7 +567,7 @@ on_every_server! {
         }
     }
 
-    fn who_waits_for_the_lock_of_a_node_is_served_first(flavour) {
+    fn a_waiter_for_the_lock_of_a_node_is_served_first(flavour) {
         let node = node(flavour);
         for (attempt, end) in [
             (7, "LOCK.NODE UNVOTE k o 7"),

@@ -31,7 +31,7 @@ on_every_server! {
     }
 
     /// A ttl above the nodes' `lock.quorum-max-ttl` can never be granted, so even a blocking request fails at once.
-    fn who_waits_for_a_ttl_that_no_node_grants_is_told_so(flavour) {
+    fn a_waiter_for_a_ttl_that_no_node_grants_is_told_so(flavour) {
         let node = Server::build(flavour).aof().start().into_new_node();
         assert_eq!(node.call(("CONFIG", "SET", "quorum.nodes", address(&node))), "OK");
         let reply = node.call("LOCK.QACQUIRE k o 60001 BLOCK 0");

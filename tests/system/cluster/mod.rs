@@ -197,7 +197,7 @@ on_every_server! {
 
     /// A blocked `LOCK.MACQUIRE` gets `TRYAGAIN` when one of its keys migrates. Waiters for the locks that have not
     /// moved are still served.
-    fn who_waits_for_several_is_sent_on_when_one_of_them_moves(flavour) {
+    fn a_waiter_for_several_is_redirected_when_one_of_them_moves(flavour) {
         let (source, target) = two_nodes(flavour);
         let (source_id, target_id) = (source.call("CLUSTER MYID"), target.call("CLUSTER MYID"));
         let slot = source.call("CLUSTER KEYSLOT {t}").as_int();
@@ -243,7 +243,7 @@ on_every_server! {
 }
 
 /// An atomic slot migration moves the locks and redirects their waiters.
-fn a_waiter_is_sent_on_when_its_slot_moves_at_once(flavour: Flavour) {
+fn a_waiter_is_redirected_when_its_slot_moves_at_once(flavour: Flavour) {
     let (source, target) = two_nodes(flavour);
     let slot = source.call("CLUSTER KEYSLOT job").as_int();
     let token = source.call("LOCK.ACQUIRE job holder 600000").as_int();
@@ -271,6 +271,6 @@ testkit::on_servers! {
     /// the module which slots it removes, while Valkey sends an event for each key. Valkey also refuses the migration
     /// unless the module declares support for it.
     fn a_slot_that_moves_at_once(flavour) needs(atomic_migration) {
-        a_waiter_is_sent_on_when_its_slot_moves_at_once(flavour);
+        a_waiter_is_redirected_when_its_slot_moves_at_once(flavour);
     }
 }

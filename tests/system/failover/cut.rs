@@ -133,7 +133,7 @@ on_every_server! {
 
     /// A primary that was replaced while it was suspended must not grant the lock when it resumes. The risk is that it
     /// sees the lease as expired before it notices that its replicas are gone.
-    fn a_primary_that_stood_still_grants_nothing(flavour) needs(replicaof, plaintext) {
+    fn a_primary_grants_nothing_after_a_stall(flavour) needs(replicaof, plaintext) {
         let seen = [5_000, 10_000, 20_000, 40_000].into_iter().find_map(|lease| stand_still(flavour, lease));
         let (answer, is_granted) = seen.expect("a renewal");
         assert!(!matches!(answer, Reply::Int(_)) && !is_granted, "{answer:?}, {is_granted}");

@@ -28,7 +28,7 @@ fn promote(replica: &Server) {
 on_every_server! {
     /// During the quiet time (the pause in grants after a promotion), holders can renew and release, and waiters stay
     /// queued. The first waiter gets the lock when the quiet time ends.
-    fn who_waits_is_granted_when_the_quiet_time_ends(flavour) needs(replicaof, plaintext) {
+    fn a_waiter_is_granted_when_the_quiet_time_ends(flavour) needs(replicaof, plaintext) {
         let primary = start(flavour, 0);
         let replica = Server::build(flavour)
             .config("min-replicas-max-lag", "0")
@@ -85,7 +85,7 @@ on_every_server! {
 
     /// After a stall of over 2 seconds, a primary normally pauses grants until its replicas confirm that it was not
     /// replaced. A server that requires no replicas has nobody to wait for, so it must grant locks at once.
-    fn a_server_alone_grants_locks_after_it_stood_still(flavour) needs(replicaof, plaintext) {
+    fn a_standalone_server_grants_locks_after_a_stall(flavour) needs(replicaof, plaintext) {
         let server = start(flavour, LONG);
         wait_until("the server to have run for a while", || {
             server.info_number("server", "uptime_in_seconds") > 1

@@ -102,7 +102,7 @@ fn follow(replica: &Server, primary: &Server) {
 }
 
 /// Sends sync requests that fail: `PSYNC` and `SYNC` without permission, and `PSYNC` with an invalid offset.
-fn ask_in_vain(primary: &Server) {
+fn send_failing_sync_requests(primary: &Server) {
     assert_eq!(primary.call("ACL SETUSER stray on nopass"), "OK");
     let mut stray = primary.raw();
     assert_eq!(stray.call("AUTH stray any"), "OK");
@@ -265,7 +265,7 @@ on_every_server! {
         let servers = Servers::<2>::start(|| build(flavour, LONG));
         servers.cut();
         servers.old.call("CLIENT KILL TYPE replica");
-        ask_in_vain(&servers.old);
+        send_failing_sync_requests(&servers.old);
         for rights in ["+sync +replconf", "+sync"].repeat(2) {
             back_up(&servers.old, rights);
         }
@@ -283,10 +283,10 @@ on_every_server! {
         servers.replace();
         servers.old.call("CLIENT KILL TYPE replica");
         for replica in servers.replicas.iter().rev() {
-            ask_in_vain(&servers.old);
+            send_failing_sync_requests(&servers.old);
             follow(replica, &servers.old);
         }
-        ask_in_vain(&servers.old);
+        send_failing_sync_requests(&servers.old);
         servers.wait_for_acknowledgements();
         assert_pauses(&servers.old);
     }

@@ -9,7 +9,7 @@ use testkit::{Flavour, Proxy, Reply, Sentinels, Server, ToWords, wait_at_most, w
 
 /// The timeout of [`eventually`]. It allows for an election, a full resync or a lease expiry with default server
 /// timing.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A server and the proxy in front of it.
 pub(super) struct Member {
@@ -110,6 +110,6 @@ pub(super) fn eventually(what: &str, mut done: impl FnMut() -> bool) {
         }
         is_done.then_some(())
     };
-    wait_at_most(PATIENCE, look)
-        .unwrap_or_else(|| panic!("waited {PATIENCE:?} in vain for {what}"));
+    wait_at_most(TIMEOUT, look)
+        .unwrap_or_else(|| panic!("timed out after {TIMEOUT:?} waiting for {what}"));
 }

@@ -163,7 +163,7 @@ fn a_hold_that_is_found_although_another_had_the_lock_meanwhile() {
 }
 
 #[test]
-fn a_share_beside_one_who_has_the_lock_alone() {
+fn a_share_beside_an_exclusive_holder() {
     let mut wrong = script();
     wrong.alone(1, 0, 10).grant(2, Mode::Shared, TTL, 5, 11);
     assert_eq!(wrong.rules(), [Rule::Overlap]);
@@ -237,7 +237,7 @@ fn a_reentry_with_another_token() {
 }
 
 #[test]
-fn a_grant_to_one_who_holds_the_lock_and_did_not_ask_to_reenter() {
+fn a_grant_to_a_client_that_holds_the_lock_and_did_not_ask_to_reenter() {
     let mut wrong = script();
     wrong.alone(1, 0, 10).alone(1, 5, 11);
     assert_eq!(wrong.rules(), [Rule::Overlap]);
@@ -288,7 +288,7 @@ fn holds_that_do_not_balance() {
 }
 
 #[test]
-fn one_who_overtakes_in_the_queue() {
+fn a_client_that_overtakes_in_the_queue() {
     let (early, late) = (Outcome::Granted(11), Outcome::Granted(12));
     let mut wrong = script();
     wrong.alone(1, 0, 10).release(1, 20, 1);
@@ -303,7 +303,7 @@ fn one_who_overtakes_in_the_queue() {
 }
 
 #[test]
-fn one_who_comes_later_and_is_granted_before_those_in_the_queue() {
+fn a_client_that_comes_later_and_is_granted_before_those_in_the_queue() {
     let mut wrong = script();
     wrong.alone(1, 0, 10).release(1, 20, 1);
     wrong.wait(2, (2, 30), Outcome::Granted(12));

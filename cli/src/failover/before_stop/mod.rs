@@ -145,19 +145,19 @@ impl Hook {
         // have failed only because a replica was leaving.
         let mut checked: Option<Result<Checked>> = None;
         let (mut obstacle, mut obstacle_since) = (None, Instant::now());
-        let (mut replicas, mut steady_since) = (0, Instant::now());
+        let (mut replicas, mut stable_since) = (0, Instant::now());
         loop {
             let shard = self.observer.observe();
             let now = Instant::now();
-            let was_unsteady = obstacle.is_some_and(|one| one != Obstacle::RecentVote);
-            if was_unsteady || shard.linked_replicas() != replicas {
-                (replicas, steady_since) = (shard.linked_replicas(), now);
+            let was_unstable = obstacle.is_some_and(|one| one != Obstacle::RecentVote);
+            if was_unstable || shard.linked_replicas() != replicas {
+                (replicas, stable_since) = (shard.linked_replicas(), now);
                 checked = None;
             }
             progress = Progress {
                 time_to_begin: self.latest_start.saturating_duration_since(now),
                 time_to_vote: self.votes_at.saturating_duration_since(now),
-                steady_for: now - steady_since,
+                stable_for: now - stable_since,
                 has_served: progress.has_served || shard.is_serving(),
                 is_checked: checked.is_some(),
             };
@@ -181,7 +181,7 @@ impl Hook {
                     if obstacle != previous {
                         announce(format!("waiting: {reason}"));
                         obstacle_since = now;
-                    } else if now - obstacle_since > reason.patience() {
+                    } else if now - obstacle_since > reason.max_wait() {
                         return Err(Failure::failed(reason));
                     }
                 }

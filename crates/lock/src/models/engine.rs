@@ -1216,7 +1216,7 @@ mod tests {
     }
 
     #[test]
-    fn waiters_are_granted_when_a_server_that_stood_still_has_looked_around() {
+    fn waiters_are_granted_when_the_pause_after_a_stall_ends() {
         let mut server = Server::default();
         server.engine.quiet.heartbeat(true, at(0));
         assert_eq!(
@@ -1354,7 +1354,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_lost_the_right_to_a_lock_is_refused_it() {
+    fn a_client_that_lost_the_right_to_a_lock_is_refused_it() {
         let mut server = Server::default();
         assert_eq!(
             server.ask(1, &params("a", WaitKind::No), at(0)),

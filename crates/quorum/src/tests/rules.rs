@@ -229,7 +229,7 @@ fn a_node_that_does_not_store_the_token_is_no_member() {
 }
 
 #[test]
-fn who_did_not_grant_is_left_alone_after_a_success() {
+fn a_node_that_did_not_grant_is_left_alone_after_a_success() {
     for reply in ACQUIRE_ANSWERS {
         let mut round = begin(acquire(), 3);
         all_answer(&mut round, &[granted(5), granted(5)]);

@@ -370,7 +370,7 @@ const NOW: Now = Now {
 };
 
 #[test]
-fn whoever_waits_is_not_overtaken() {
+fn a_waiter_is_not_overtaken() {
     let (mut node, mut fence) = (Node::default(), Fence::default());
     let window = Window {
         at: NOW.monotonic.as_millis(),

@@ -654,14 +654,14 @@ const PLACE: &str = "a place that stays behind";
 const LOOPS: &str = "a request that is tried again and again";
 
 #[test]
-fn whoever_waits_is_called() {
+fn a_waiter_is_called() {
     holds(BASE);
     let fault = Some(Fault::Silence);
     fails(Setup { fault, ..BASE }, WAITS);
 }
 
 #[test]
-fn who_dies_or_gives_up_holds_nobody_up() {
+fn a_client_that_dies_or_gives_up_holds_nobody_up() {
     holds(Setup { deaths: 1, ..BASE });
     holds(Setup { leaves: 1, ..BASE });
 }
@@ -697,7 +697,7 @@ const TIE: Setup = Setup {
 };
 
 #[test]
-fn one_of_those_who_ask_once_gets_the_lock() {
+fn one_of_several_single_tries_gets_the_lock() {
     holds(TIE);
     let fault = Some(Fault::AsksOnce);
     fails(Setup { fault, ..TIE }, NOBODY);

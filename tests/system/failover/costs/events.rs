@@ -13,7 +13,7 @@ use crate::failover::site::{eventually, field};
 /// The duration of a simulated freeze, slow script, slow snapshot or replication lag.
 const WHILE: Duration = Duration::from_secs(3);
 
-const STOOD_STILL: &str = "4";
+const STALLED: &str = "4";
 
 pub(super) fn ok(server: &Server, command: &str) {
     assert_eq!(server.call(command), "OK", "{command}");
@@ -261,7 +261,7 @@ pub(super) fn primary_freezes(site: &mut Deployment) {
     let paused = site.primary().pause();
     thread::sleep(WHILE);
     drop(paused);
-    assert_eq!(field(site.primary(), "lock_quiet_reason"), STOOD_STILL);
+    assert_eq!(field(site.primary(), "lock_quiet_reason"), STALLED);
 }
 
 pub(super) fn script_runs(site: &mut Deployment) {
@@ -269,7 +269,7 @@ pub(super) fn script_runs(site: &mut Deployment) {
                         local ends = now() + ARGV[1] while now() < ends do end return 1";
     let reply: Reply = (site.primary()).call(("EVAL", SPIN, 0, WHILE.as_micros().to_string()));
     assert_eq!(reply, 1);
-    assert_eq!(field(site.primary(), "lock_quiet_reason"), STOOD_STILL);
+    assert_eq!(field(site.primary(), "lock_quiet_reason"), STALLED);
 }
 
 pub(super) fn planned_failover(site: &mut Deployment) {

@@ -348,7 +348,7 @@ fn several_locks_one_after_the_other_are_found() {
 }
 
 #[test]
-fn part_of_several_locks_for_one_who_is_gone_is_found() {
+fn part_of_several_locks_for_a_client_that_is_gone_is_found() {
     let mut script = Script::new();
     let several = script.ask("a", &[0, 1], Mode::Exclusive, EVER);
     let token = script.mint();
@@ -396,7 +396,7 @@ fn a_waiter_that_is_overtaken_and_then_leaves_is_found() {
 }
 
 #[test]
-fn nobody_overtakes_one_who_has_left() {
+fn nobody_overtakes_a_client_that_has_left() {
     let mut script = Script::new();
     script.take("a", &[0], Mode::Shared);
     let writer = script.ask("b", &[0], Mode::Exclusive, EVER);
@@ -406,7 +406,7 @@ fn nobody_overtakes_one_who_has_left() {
 }
 
 #[test]
-fn one_who_may_have_left_is_not_taken_for_overtaken() {
+fn a_client_that_may_have_left_is_not_taken_for_overtaken() {
     let mut script = Script::new();
     script.take("a", &[0], Mode::Shared);
     let writer = script.ask("b", &[0], Mode::Exclusive, Some(5));
@@ -472,7 +472,7 @@ fn a_grant_to_one_whose_time_was_over_is_found() {
 }
 
 #[test]
-fn a_grant_to_one_who_was_sent_away_before_is_found() {
+fn a_grant_to_a_client_that_was_rejected_before_is_found() {
     let mut script = Script::new();
     script.take("a", &[0], Mode::Exclusive);
     let other = script.ask("b", &[0], Mode::Exclusive, EVER);
@@ -577,7 +577,7 @@ fn a_hold_that_comes_back_is_found() {
 }
 
 #[test]
-fn one_who_could_have_the_lock_and_waits_is_found() {
+fn a_client_that_could_have_the_lock_and_waits_is_found() {
     let mut script = Script::new();
     script.take("a", &[0], Mode::Shared);
     let writer = script.ask("b", &[0], Mode::Exclusive, EVER);
@@ -590,7 +590,7 @@ fn one_who_could_have_the_lock_and_waits_is_found() {
 }
 
 #[test]
-fn one_who_waits_for_ever_is_found() {
+fn a_client_that_waits_for_ever_is_found() {
     let mut script = Script::new();
     script.take("a", &[0], Mode::Exclusive);
     script.ask("b", &[0], Mode::Exclusive, EVER);
@@ -598,7 +598,7 @@ fn one_who_waits_for_ever_is_found() {
 }
 
 #[test]
-fn one_who_is_sent_away_too_early_is_found() {
+fn a_client_that_is_rejected_too_early_is_found() {
     for (block, took) in [(Some(0), 100), (Some(50), 48)] {
         let mut script = Script::new();
         script.take("a", &[0], Mode::Exclusive);
@@ -613,7 +613,7 @@ fn one_who_is_sent_away_too_early_is_found() {
 }
 
 #[test]
-fn a_deadlock_of_one_who_holds_nothing_is_found() {
+fn a_deadlock_of_a_client_that_holds_nothing_is_found() {
     let mut script = Script::new();
     script.take("a", &[0], Mode::Exclusive);
     let other = script.ask("b", &[0], Mode::Exclusive, EVER);
@@ -707,7 +707,7 @@ fn a_place_that_is_kept_is_that_of_the_first_question() {
 }
 
 #[test]
-fn a_grant_to_one_who_has_not_asked_for_long_is_found() {
+fn a_grant_to_a_client_that_has_not_asked_for_long_is_found() {
     for (ms, expected) in [(10, None), (30, Some(Rule::Abandoned))] {
         let mut script = Script::new();
         script.take("a", &[0], Mode::Exclusive);

@@ -88,7 +88,7 @@ pub(super) struct Progress {
     /// How long a cluster may still refuse to vote for a failover.
     pub(super) time_to_vote: Duration,
     /// For how long the number of connected replicas has been unchanged, with no [`Obstacle`] other than `RecentVote`.
-    pub(super) steady_for: Duration,
+    pub(super) stable_for: Duration,
     /// Whether the stopping server has been the primary, or a replica connected to it, at any time since this command
     /// started.
     pub(super) has_served: bool,
@@ -131,7 +131,7 @@ pub(super) enum Obstacle {
 impl Obstacle {
     /// How long `failover --before-stop` waits for this obstacle to clear before it gives up. `Duration::MAX` means
     /// that only the overall time limit applies.
-    pub(super) fn patience(self) -> Duration {
+    pub(super) fn max_wait(self) -> Duration {
         match self {
             // These are normal for a moment during a failover, which closes connections and briefly leaves the shard
             // without a primary.
@@ -231,7 +231,7 @@ fn as_primary(report: &Report, primary: &Primary, progress: &Progress) -> Step {
         Step::GiveUp(Obstacle::NoTime)
     } else if let Some(obstacle) = obstacle_to_failover(report, primary, progress) {
         Step::Wait(obstacle)
-    } else if progress.steady_for < round {
+    } else if progress.stable_for < round {
         Step::AwaitTurn
     } else if !progress.is_checked {
         Step::Check

@@ -44,7 +44,7 @@ impl Case {
             progress: Progress {
                 time_to_begin: seconds(30),
                 time_to_vote: Duration::ZERO,
-                steady_for: seconds(4),
+                stable_for: seconds(4),
                 has_served: true,
                 is_checked: true,
             },
@@ -114,7 +114,7 @@ fn a_primary_hands_over_only_when_that_is_safe() {
         ("no Sentinel replies", |case| case.report.layout = Layout::Sentinels(vec![]), Wait(NoSentinel)),
         ("silent", |case| case.report.role = Role::Silent, Wait(NoReply)),
         ("unchecked", |case| case.progress.is_checked = false, Check),
-        ("replicas go first", |case| case.progress.steady_for = seconds(1), AwaitTurn),
+        ("replicas go first", |case| case.progress.stable_for = seconds(1), AwaitTurn),
         ("too late", |case| case.progress.time_to_begin = seconds(0), GiveUp(NoTime)),
         ("a recent vote", |case| case.progress.time_to_vote = seconds(20), Wait(RecentVote)),
         ("no time to wait for a vote", |case| case.progress.time_to_vote = seconds(50), HandOver),

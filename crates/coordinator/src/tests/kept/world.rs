@@ -172,8 +172,8 @@ impl World {
 
     /// Releases a random subset of the locks that have waiters.
     pub(super) fn release_some(&mut self, random: &mut fastrand::Rng) {
-        let askers = self.requests.values().map(|client| &self.clients[*client]);
-        let waiters = askers.filter(|client| client.hold.is_none());
+        let requesters = self.requests.values().map(|client| &self.clients[*client]);
+        let waiters = requesters.filter(|client| client.hold.is_none());
         let keys: BTreeSet<String> = waiters.map(|client| client.key.clone()).collect();
         for key in keys.iter().filter(|_| random.bool()) {
             self.release(key);
