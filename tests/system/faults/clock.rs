@@ -21,6 +21,14 @@ fn seconds(server: &Server) -> i64 {
     time.items()[0].as_text().parse().expect("a time")
 }
 
+/// Sets the clock ahead by `STEP`, and waits until the server reports the new time. Valkey 9.1 samples the wall clock
+/// only once per millisecond, so it can serve a few more requests before it notices the jump.
+fn jump_ahead(server: &Server, clock: &SetClock) {
+    clock.set_ahead(STEP);
+    let ahead = unix_micros() / 1_000_000 + STEP / 1_000 - 1;
+    wait_until("the server to see it", || seconds(server) >= ahead);
+}
+
 on_every_server! {
     /// Verifies that both the server and the module use the fake clock, which the other tests rely on.
     fn the_clock_of_a_server_can_be_set(flavour) {
@@ -44,9 +52,7 @@ on_every_server! {
     fn a_lease_begins_right_after_the_clock_was_set_back(flavour) {
         let (server, clock) = server(flavour);
         for _ in 0..20 {
-            clock.set_ahead(STEP);
-            let ahead = unix_micros() / 1_000_000 + STEP / 1_000 - 1;
-            wait_until("the server to see it", || seconds(&server) >= ahead);
+            jump_ahead(&server, &clock);
             clock.set_ahead(0);
             let replies = server.raw().pipeline(["LOCK.ACQUIRE k o 1000", "LOCK.RELEASE k o"]);
             assert_eq!(replies[1], 1, "{replies:?}");
@@ -62,7 +68,7 @@ on_every_server! {
         run("the clock is set", flavour, &stage, STRICT, |stage| {
             is_ahead = !is_ahead;
             if is_ahead {
-                stage.set_clock_ahead(STEP.unsigned_abs(), || clock.set_ahead(STEP));
+                stage.set_clock_ahead(STEP.unsigned_abs(), || jump_ahead(&server, &clock));
             } else {
                 clock.set_ahead(0);
             }
