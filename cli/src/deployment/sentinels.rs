@@ -15,7 +15,8 @@ pub(crate) const CHANNEL: &str = "__sentinel__:hello";
 const SAME_PING_MS: u64 = 300;
 
 /// A Sentinel's link to a server counts as live only if the last valid `PING` reply is newer than this. Sentinel pings
-/// every second. Its flags are not enough, since a link to a replaced host can be dead long before they change.
+/// every second. Its `disconnected` flag is not enough, since a link to a replaced host can be dead long before that
+/// flag is set.
 const LIVE_LINK_MS: u64 = 2_000;
 
 pub(crate) fn are_watching(server: &mut Server) -> Result<bool> {

@@ -17,8 +17,8 @@ pub(super) enum Replacement {
     BySentinel {
         earliest_ms: u64,
         latest_ms: u64,
-        /// Whether some Sentinel has enough votes and a replica to promote. `None` if that depends
-        /// on Sentinel's `rename-command` settings, which cannot be read.
+        /// Whether the Sentinels could promote a replica now. `None` if that depends on their `rename-command`
+        /// settings, which cannot be read.
         can_promote: Option<bool>,
     },
     /// Sentinels may be monitoring the primary, but finding or querying them failed.

@@ -47,7 +47,7 @@ pub(super) struct Member {
     pub(super) info: Option<Info>,
     pub(super) clock: Option<Clock>,
     pub(super) link: Link,
-    /// Whether the server is unreachable.
+    /// Whether the server was unreachable during discovery. Set only by [`Self::examine_known`].
     pub(super) is_down: bool,
     /// Whether this replica is configured never to be promoted by Sentinel or the cluster.
     pub(super) is_barred: bool,

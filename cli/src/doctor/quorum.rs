@@ -30,8 +30,8 @@ pub(super) fn examine(coordinator: &mut Member) -> Option<(Vec<Member>, Cost)> {
     in_parallel(others, |node| check_as_coordinator(node, &listed));
 
     compare::versions(&mut nodes);
-    // Clock skew cannot cause two holders here, since nodes expire leases by their monotonic
-    // clocks. It affects only the order of tokens and waiters.
+    // Report clock skew, but leave it out of `has_fault`. Quorum nodes expire leases by their monotonic clocks, so skew
+    // cannot give a lock two holders. It affects the order of tokens and waiters.
     compare::clocks(&mut nodes);
     let why = "This node refuses leases that the other nodes allow.";
     compare::raise(&mut nodes, MAX_TTL, 0, why);

@@ -33,8 +33,8 @@ impl Process {
         let process = Self {
             id: info.field("process_id").parse().ok()?,
         };
-        // If the server is behind a tunnel or in a container, its process id may belong to an
-        // unrelated process here.
+        // Check that this process runs the server's executable. If the server is behind a tunnel or in a container, its
+        // process id may belong to an unrelated process here.
         let is_server = process.runs(Path::new(info.field("executable")));
         (is_server && is_local(node) && process.folder().is_some()).then_some(process)
     }

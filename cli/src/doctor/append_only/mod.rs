@@ -47,8 +47,8 @@ pub(super) fn examine(server: &mut Server, info: &Info, report: &mut Report) {
     }
 }
 
-/// Checks one server before its AOF is enabled. If a check cannot be run, that is reported as a problem, so the command
-/// fails.
+/// Checks one server before its AOF is enabled. If a check returns an error, that is reported as a problem, so the
+/// command fails.
 pub(super) fn examine_before(node: Node, run_id: &str) -> Result<Report> {
     let mut report = Report::new(&node);
     let mut server = Server::new(node);

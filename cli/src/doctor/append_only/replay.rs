@@ -14,8 +14,8 @@ use redis::Value;
 // The following lists hold sample commands for ACL DRYRUN, which needs valid arguments. They are hard-coded because the
 // documented ACL roles for the doctor may send neither COMMAND nor ACL CAT. The key `_` stands for any key.
 
-/// Commands that the server adds to the append-only file around the actual writes. Of these, only `SELECT` can appear
-/// inside a transaction.
+/// Commands that the server adds to the append-only file around the actual writes. Of these, [`check_rights`] tests
+/// only `SELECT`, since the others cannot appear inside a transaction.
 const FRAMING: &str = "MULTI, EXEC, SELECT 0";
 
 /// Commands that the server writes to the append-only file in place of others, such as `PEXPIREAT` for `EXPIRE`.
