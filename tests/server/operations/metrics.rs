@@ -9,7 +9,7 @@ use testkit::{
     wait_until,
 };
 
-/// The fields of `INFO lock`, without the buckets of histograms.
+/// The fields of `INFO lock`, without `version`, deprecated names and the buckets of histograms.
 const FIELDS: [&str; 42] = [
     "contended_keys",
     "deadlocks",
@@ -177,7 +177,8 @@ const SETTINGS: [(&str, i64, i64, i64); 22] = [
     ("quorum.max-waiters-per-user", 100_000, 0, 10_000_000),
 ];
 
-/// The number of non-numeric settings. The password is excluded, since `CONFIG GET` patterns do not match it.
+/// The number of non-numeric settings, without deprecated names. `quorum.password` is not counted either, since
+/// `CONFIG GET` patterns do not match it.
 const OTHER_SETTINGS: usize = 7;
 
 /// A sequence of setting changes, and whether each triggers the eviction warning.
@@ -326,7 +327,7 @@ const SHAPES_OF_WAITS: [(&str, &[&str], &str); 6] = [
     ),
 ];
 
-/// The module's numeric fields in a section of `INFO`.
+/// The numeric `lock_*` fields in a section of `INFO`, without that prefix. Skips deprecated names.
 fn fields(server: &Server, section: &str) -> BTreeMap<String, u64> {
     let lines = server.info(section);
     let own = lines.iter().filter_map(|(field, value)| {
@@ -382,7 +383,8 @@ impl<'s> Ledger<'s> {
     }
 }
 
-/// Checks the counters for each way in which a wait ends.
+/// Checks the counters for waits that end in a disconnect, a grant, a timeout, `CLIENT UNBLOCK` or `QUEUE 0`. Also
+/// covers `BLOCK` in a transaction or script, where a request cannot wait.
 fn count_waits(server: &Server, client: &mut Raw, ledger: &mut Ledger<'_>) {
     client.call("FLUSHALL");
     client.call("LOCK.ACQUIRE k o 100000");
@@ -590,7 +592,7 @@ on_every_server! {
         holder.call(acquire(1));
         wait_until("the lease to expire", || server.call("EXISTS k") == 0);
         assert_eq!(told(&mut events), ["set k", "expire k", "lock.acquired k", "expired k"]);
-        // A watchdog renewal emits only `expire`. A lost hold emits `lock.lost`.
+        // A watchdog renewal emits only `expire`. When the watchdog finds the lock deleted, it emits `lock.lost`.
         holder.call("LOCK.ACQUIRE k o 1000 WATCHDOG");
         told(&mut events);
         let seen = wait_for("a renewal", || {
@@ -776,7 +778,8 @@ on_every_server! {
         }
         let is_seen = |field: &str| ledger.changed.contains(field) || is_timed(field);
         let unseen: Vec<&str> = FIELDS.into_iter().filter(|field| !is_seen(field)).collect();
-        // These fields are tested elsewhere, since they need eviction, a promotion or a memory shortage.
+        // No step above changes these fields. They need an eviction, a recent start or promotion, or a memory shortage,
+        // so other tests cover them.
         assert_eq!(unseen, ["evicted_locks", "quiet_ms", "quiet_reason", "quorum_votes_in_ms", "request_window_ms"]);
     }
 
@@ -1095,7 +1098,8 @@ on_every_server! {
                 server.wait_for_blocked(1);
                 server.call("LOCK.RELEASE k o");
                 has_shape(&waiter.read(), "[# $]", is_resp3, command);
-                // Two owners that wait for each other get a deadlock error.
+                // `p` holds `j` and waits for `k`, which `o` holds. So `o` gets `DEADLOCK` when it asks to wait for
+                // `j`.
                 server.call("LOCK.ACQUIRE j p 100000");
                 server.call("SET k o");
                 waiter.send((command, "k", "p", 1, "BLOCK", 0));

@@ -63,7 +63,7 @@ on_every_server! {
         }
     }
 
-    /// The dashboard uses every metric, and refers to none that does not exist.
+    /// The dashboard uses exactly the `INFO` metrics that are not deprecated.
     fn the_dashboard_shows_every_figure(flavour) {
         let dashboard: Value = serde_json::from_str(&read("grafana/redis-lock.json")).unwrap();
         let shown: BTreeSet<String> = texts(&dashboard)

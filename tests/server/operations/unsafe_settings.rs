@@ -62,8 +62,8 @@ on_every_server! {
     }
 
     /// Locks are persisted even if the ACL denies the native commands that store them, such as `SET`. That is why
-    /// `LOCK.DOCTOR` recommends ACLs instead of `rename-command`. The test also verifies that the module writes only
-    /// the commands that the doctor checks for.
+    /// `LOCK.DOCTOR` recommends ACLs instead of `rename-command`. The test also lists the commands in the append-only
+    /// file. Apart from `SELECT`, they must be those that `LOCK.DOCTOR` warns about when they are disabled.
     fn locks_are_stored_although_the_acl_denies_those_commands(flavour) needs(own_config) {
         let server = Server::build(flavour).aof().without_follower().start();
         server.call("HSET hash o 2");

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use testkit::waiting::{assert_held, assert_nobody_waits, waiter, waiter_in};
 use testkit::{Events, Raw, Reply, Server, ToWord, ToWords, Words, on_every_server, wait_until};
 
-/// Releases the last hold of a lock without waiters, and asserts that the key is gone.
+/// Releases a lock that has one hold and no waiters, and asserts that the key is gone.
 fn release_last(server: &Server, key: impl ToWord, owner: impl ToWord) {
     let key = key.to_word();
     assert_eq!(server.call(("LOCK.RELEASE", &key, owner)), 1);
@@ -465,7 +465,7 @@ on_every_server! {
             assert!(first.matches("SET k * PXAT *"), "{writes:?}");
             assert!(first.text(2).ends_with(&format!(":1:1:{id}:b")), "{writes:?}");
             assert!(last.text(2).ends_with(":1:c"), "{writes:?}");
-            // Any writes in between are lease restarts caused by the retry.
+            // Between the grant to `b` and the grant to `c`, the only write allowed is a retry restarting the lease.
             let between = &writes[1..writes.len() - 1];
             assert!(between.iter().all(|write| write.matches("PEXPIREAT k *")), "{writes:?}");
             let unclaimed = server.info_number("lock", "lock_undelivered_grants") - before;
@@ -672,7 +672,7 @@ on_every_server! {
             let record = &snapshot.get(databases[place], "k").expect("a lock").value;
             assert_eq!(*record, format!("lk1:{token}:1:b").as_str());
             // Check that the grant is replicated in the lock's database. `written_to` follows the stream's `SELECT`
-            // commands. It starts at 0, because the previous `until_marker` call wrote to database 0.
+            // commands. It starts at 0, because the previous `until_marker` call sent its marker from database 0.
             for command in stream.until_marker(&server) {
                 match command.text(0) {
                     "SELECT" => written_to = command.int(1),

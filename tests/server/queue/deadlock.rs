@@ -73,7 +73,7 @@ on_every_server! {
         let waiting = [
             waiter(&server, "LOCK.ACQUIRE y a 600000 BLOCK 0"),
             waiter(&server, "LOCK.ACQUIRE z b 600000 BLOCK 0"),
-            // These waiters use the same queues but are not part of the cycle.
+            // `d` and `e` wait for locks in the cycle but hold none, so the error must not name them.
             waiter(&server, "LOCK.ACQUIRE z d 600000 BLOCK 0"),
             waiter(&server, "LOCK.ACQUIRE x e 600000 BLOCK 0"),
         ];
@@ -123,7 +123,7 @@ on_every_server! {
             client.pipeline(["MULTI", request]);
             assert_eq!(client.call("EXEC"), Reply::Array(vec![Reply::NilBulk]));
         }
-        // A retry and a re-entry are granted at once, so they cannot deadlock either.
+        // The holder's retry (same `REQID`) and its re-entry are granted at once, so neither is a deadlock.
         let token = client.call("LOCK.ACQUIRE k a 600000 BLOCK 0 REQID r");
         assert_eq!(client.call("LOCK.RACQUIRE k a 600000 BLOCK 0"), token);
         assert_held(&server, "k", "a", 2);
@@ -309,7 +309,7 @@ on_every_server! {
         ] {
             assert_eq!(server.call(request), cycle, "{request}");
         }
-        // Other owners may queue behind `m`, as long as they do not hold a lock that `m` waits for.
+        // `c` and `d` hold no locks, so they can queue behind the multi-key request of `m` without closing a cycle.
         let mut behind = waiter(&server, "LOCK.ACQUIRE x c 600000 BLOCK 0");
         let mut second = waiter(&server, "LOCK.MACQUIRE 2 {x}z x d 600000 BLOCK 0");
         // `h` would queue behind `d`, which is queued behind `m`, which waits for the lock that `h` holds. This cycle
@@ -406,8 +406,8 @@ on_every_server! {
         assert!(ask_as_a());
     }
 
-    /// A reader that asks to wait for exclusive access to its own lock gets `DEADLOCK`. Two readers that upgrade would
-    /// wait for each other, so even the first upgrade is refused.
+    /// A reader that asks to wait for exclusive access to the same lock gets `DEADLOCK`, because it would wait for its
+    /// own share. So two readers that both try to upgrade cannot end up waiting for each other.
     fn a_share_that_waits_to_be_the_only_one_is_a_deadlock(flavour) {
         let server = Server::start(flavour);
         for owner in ["r1", "r2"] {
@@ -419,7 +419,7 @@ on_every_server! {
                 format!("LOCK.ACQUIRE k {owner} 600000 BLOCK 0"),
                 format!("LOCK.RACQUIRE k {owner} 600000 BLOCK 0"),
                 format!("LOCK.MACQUIRE 2 {{k}}free k {owner} 600000 BLOCK 0"),
-                // Waiting for a second share is also a deadlock.
+                // An owner can hold only one share, so a request for a second would also wait for the first.
                 format!("LOCK.ACQUIRE k {owner} 600000 BLOCK 0 SHARED"),
                 format!("LOCK.ACQUIRE k {owner} 600000 BLOCK 0 LIMIT 9"),
             ] {
@@ -592,7 +592,7 @@ on_every_server! {
         assert_eq!(client.call(request), queue_full("lock.max-waiters"));
         assert_eq!(server.info_number("lock", "lock_queue_full"), 3);
         assert_eq!(server.info_number("lock", "lock_waiters"), 3);
-        // The limits do not apply to requests that are refused or granted at once.
+        // The waiter limits do not apply to a request that does not ask to wait, or to one that is granted at once.
         assert_eq!(client.call("LOCK.ACQUIRE x d 600000"), Reply::NilBulk);
         assert!(client.call("LOCK.RACQUIRE z d 600000 BLOCK 0").as_int() > 0);
         assert!(client.call("LOCK.RACQUIRE z d 600000 BLOCK 0").as_int() > 0);

@@ -143,7 +143,8 @@ on_every_server! {
         unload(&server);
     }
 
-    /// A disconnect leaks no state, whenever it happens.
+    /// Clients disconnect at various points after sending a blocking request. Afterwards the lock can still be
+    /// acquired, no waiter remains, and the module can be unloaded.
     fn a_client_may_hang_up_at_any_moment(flavour) {
         let server = Server::start(flavour);
         take(&server);
@@ -228,7 +229,7 @@ on_every_server! {
             if !is_silent && let Reply::Int(token) = first.read() {
                 assert_eq!(server.call(("LOCK.RELEASE", "k", "b", "TOKEN", token)), 1, "{form}");
             }
-            // No second reply is pending.
+            // `PONG` must be the next reply, which shows that the blocked request left no extra reply behind.
             assert_eq!(first.call("PING"), "PONG", "{form}");
             granted(&server, &mut second, "c");
             release_last(&server, "c");
@@ -279,7 +280,8 @@ on_every_server! {
         let server = Server::start(flavour);
         take(&server);
         let mut client = waiter(&server, "b");
-        // Nothing listens on this port, so no sync replaces the keys.
+        // Release the lock and demote the server in one pipeline. Nothing listens on port 1, so no sync replaces the
+        // keys.
         let replies =
             server.raw().pipeline(["LOCK.RELEASE k a", "GET k", "REPLICAOF 127.0.0.1 1"]);
         assert_eq!((&replies[0], &replies[2]), (&Reply::Int(1), &Reply::ok()));
@@ -354,8 +356,9 @@ on_every_server! {
         let server = Server::build(flavour).without_follower().config("slowlog-log-slower-than", "-1").start();
         waits(&server, 4, 2);
         let before = server.info_number("memory", "used_memory");
-        // The margin covers the server's own cached clients, buffers and tables. The first case exceeds it if each wait
-        // leaks 32 bytes, and the second if one of the module's tables fails to shrink.
+        // The 256 KiB margin covers the server's own cached clients, buffers and tables. The case with 150 rounds
+        // exceeds it if each wait leaks 32 bytes. The case with 2,000 concurrent waiters checks that the module's
+        // tables shrink again.
         for (width, rounds) in [(25, 150), (2_000, 1)] {
             waits(&server, width, rounds);
             let mut used = 0;

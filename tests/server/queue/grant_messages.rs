@@ -1,5 +1,6 @@
-//! `QUEUE` requests whose `NOTIFY` channel ends in `+grant`. The published message carries the token and the lease,
-//! which saves the client a round trip. Such a request is dropped if its connection closes and it is not repeated.
+//! `QUEUE` requests whose `NOTIFY` channel ends in `+grant`. The published message normally carries the token and the
+//! lease, which saves the client a round trip. If the connection of such a request closes, the server drops the request
+//! unless the client repeats it.
 
 use std::fs;
 
@@ -99,7 +100,8 @@ on_every_server! {
         assert_eq!(message(&mut inbox), "marker");
         let (token, _) = grant(&mut inbox, "b");
         assert!(is_in_append_only_file(&server, &token.to_string()));
-        // This time the lease expires, so the grant comes from the timer.
+        // Check the append-only file for a grant by the module's timer too: `c` gets the lock when the lease of `b`
+        // expires.
         assert_eq!(server.call(request("c", 30_000)), 0);
         assert_eq!(server.call("LOCK.RENEW k b 20"), 1);
         let (token, _) = grant(&mut inbox, "c");

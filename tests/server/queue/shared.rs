@@ -82,7 +82,7 @@ on_every_server! {
         assert_eq!(server.call("LOCK.INFO k").field("mode"), &Reply::bulk("exclusive"));
         assert_eq!(queue(&server), ["d", "e"]);
         last = token;
-        // The readers at the head are granted together.
+        // When the writer releases the lock, the queued readers `d` and `e` are granted together.
         release(&server, "w");
         for (owner, client) in &mut later {
             let token = granted(&server, client, owner);
@@ -151,7 +151,8 @@ on_every_server! {
         nothing_is_left(&server);
     }
 
-    /// When the first waiter leaves, compatible waiters behind it are granted without any change to the lock.
+    /// When the first waiter leaves the queue, the readers behind it join the current holders. They do not have to wait
+    /// for a release.
     fn those_behind_a_head_that_leaves_are_granted_at_once(flavour) {
         let server = Server::start(flavour);
         for way in ["TIMEOUT", "CLIENT UNBLOCK", "CLIENT UNBLOCK ERROR", "CLIENT KILL", "HANG UP"] {
@@ -512,7 +513,7 @@ on_every_server! {
         nothing_is_left(&server);
     }
 
-    /// A long queue of mixed modes is granted in order. `LIMIT` counts holders, not waiters.
+    /// Forty waiters with a mix of exclusive, `SHARED` and `LIMIT` requests are granted in queue order.
     fn many_readers_and_writers_all_have_their_turn(flavour) {
         let server = Server::start(flavour);
         let owners: Vec<String> = (0..40).map(|number| number.to_string()).collect();
@@ -567,7 +568,8 @@ on_every_server! {
         assert_eq!(server.call(("LOCK.RELEASE", "k", "a", "TOKEN", tokens[0])), 1);
         assert_eq!(watchdogs(&server), 2);
         ["b", "c"].into_iter().for_each(renewal);
-        // An unwatched share still expires, and a share renewed with `LOCK.RENEW` stays watched.
+        // The share of `d` has no `WATCHDOG`, so it must expire. The watchdog must keep renewing the share of `b` after
+        // a manual `LOCK.RENEW`.
         server.call("LOCK.ACQUIRE k d 1 SHARED");
         assert_eq!(server.call(("LOCK.RENEW", "k", "b", TTL / 2)), 1);
         renewal("b");

@@ -1,4 +1,4 @@
-//! A change to a contended key wakes the first waiter, but only when it is safe to grant the lock.
+//! What happens to waiters when a lock's key is deleted, expires or is overwritten, and while the server cannot write.
 
 use std::iter;
 
@@ -159,8 +159,8 @@ const LATER_DEADLINES: [(&str, End); 9] = [
     ("SORT {k}list BY none STORE k", End::WrongType),
 ];
 
-/// Resets the server to a lock `k` held by `a` for `ttl`, a few keys of other types, and another lock `k` in database
-/// 2.
+/// Clears the server, and acquires `k` for `a` with a lease of `ttl`. Also creates the keys that the test cases use: a
+/// string, a list, a set and, if the server has a database 2, a plain lock `k` there.
 fn prepare(server: &Server, ttl: i64) {
     clear(server);
     let mut client = server.raw();
@@ -191,12 +191,13 @@ fn commands(server: &Server, line: &str, now: i64) -> Vec<Words> {
     commands
 }
 
-/// Applies each change in each [`Form`] while a client waits for `k`, and checks the outcome. Each case is repeated
-/// with a new request right after the change, which must not overtake the waiter.
+/// Applies each change while a client waits for `k`, and checks that the outcome is `end`. A change runs in each
+/// [`Form`] that keeps it atomic. Each case is repeated with a new request right after the change, which must not
+/// overtake the waiter.
 fn check_changes(flavour: Flavour, changes: &[&str], end: End) {
     let server = Server::start(flavour);
-    // Disable active expiry, so that only the module's own timer can notice that a lease has ended. Servers with the
-    // bug valkey#4024 need active expiry, because the module does not see TTL changes there.
+    // Disable active expiry, so that the module's own timer has to notice that a lease has ended. Servers with the bug
+    // valkey#4024 need active expiry, because the module does not see TTL changes there.
     if !flavour.misleads_clients() {
         assert_eq!(server.call("DEBUG SET-ACTIVE-EXPIRE 0"), "OK");
     }
@@ -451,7 +452,8 @@ on_every_server! {
         server.raw().pipeline(["RPUSH k v", "SAVE", "DEL k"]);
         take(&server);
         let mut client = waiter(&server, "b");
-        // Avoid `DEBUG RELOAD MERGE` on servers where the module subscribes to key overwrites, because it crashes them.
+        // On servers with the bug valkey#4024, the module subscribes to key overwrites. `DEBUG RELOAD MERGE` then
+        // crashes the server, so reload without `MERGE` there.
         let way = if flavour.misleads_clients() { "NOSAVE" } else { "MERGE NOFLUSH NOSAVE" };
         assert_eq!(server.call(format!("DEBUG RELOAD {way}")), "OK");
         assert_eq!(client.read().error_code(), Some("WRONGTYPE"));
@@ -570,8 +572,8 @@ on_every_server! {
     fn a_waiter_is_granted_when_a_command_finds_that_the_lease_has_expired(flavour) {
         for look in ["LOCK.INFO k", "LOCK.RELEASE k a", "LOCK.ACQUIRE k c 100000", "LOCK.ACQUIRE {k}j d 9 BLOCK 1"] {
             let server = Server::start(flavour);
-            // The `{k}j` case relies on deadlock detection to open `k` and find it expired. Skip it in a cluster, where
-            // deadlock detection uses the cached holder instead.
+            // The last command in the list requests another lock, `{k}j`, and reads `k` only during its deadlock
+            // search. Skip that command in a cluster, where the search uses the cached holder and does not read `k`.
             if server.is_whole_cluster() && look.contains("{k}j") {
                 continue;
             }
@@ -585,7 +587,8 @@ on_every_server! {
             let mut waits_for_d = server.raw();
             waits_for_d.send("LOCK.ACQUIRE h e 100000 BLOCK 0");
             server.wait_for_blocked(2);
-            // With active expiry off, only the command `look` can detect the expiry.
+            // Let the lease expire during `DEBUG SLEEP`. `look` follows in the same pipeline, so it finds the expired
+            // key before the module's timer can run.
             let mut other = server.raw();
             other.pipeline(["DEBUG SET-ACTIVE-EXPIRE 0", "PEXPIRE k 1", "DEBUG SLEEP 0.01", look]);
             granted(&server, &mut client, "b");

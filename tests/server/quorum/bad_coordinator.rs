@@ -12,9 +12,9 @@ const HOUR_MS: i64 = 3_600_000;
 on_servers! {
     [redis_7_0, redis_8_8]
 
-    /// The first waiter uses a slow coordinator, and the second a healthy one. The slow coordinator's round trip of 2.4
-    /// s is longer than it ever waits for votes, so it cannot get the lock. That must not keep the second waiter from
-    /// getting it.
+    /// The first waiter uses a slow coordinator, and the second a healthy one. The slow coordinator waits at most 1.9 s
+    /// for votes, but its round trip takes 2.4 s, so the first waiter cannot get the lock. The second waiter must still
+    /// get it.
     fn a_slow_coordinator_keeps_the_lock_from_nobody(flavour) needs(plaintext) {
         let nodes = [(); 3].map(|()| node(flavour));
         let relays = nodes.each_ref().map(|node| Relay::to(node.port()));
@@ -30,7 +30,8 @@ on_servers! {
         assert_eq!(healthy.call("LOCK.QRELEASE k holder"), 1);
         token(&second.read());
 
-        // The slow coordinator does not even request votes that would arrive too late.
+        // The slow coordinator must not request votes that would arrive too late. So the first command that a node sees
+        // for the key `other` must be `UNVOTE`, not `VOTE`.
         let mut monitor = nodes[0].raw();
         assert_eq!(monitor.call("MONITOR"), "OK");
         let reply = slow.call(("LOCK.QACQUIRE", "other", "o", LONG));

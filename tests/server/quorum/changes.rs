@@ -200,8 +200,8 @@ on_servers! {
         }
     }
 
-    /// Loading a replaced module file under the same path is refused, because the old code would run. After a DNS
-    /// lookup, the resolver thread keeps the library mapped despite `MODULE UNLOAD`.
+    /// Loading a replaced module file under the same path is refused if the old code would run. The test makes the
+    /// module start a DNS lookup thread, after which glibc keeps the library in memory despite `MODULE UNLOAD`.
     fn a_replaced_file_is_refused_while_the_old_code_is_in_memory(flavour) needs(plaintext, fake_resolver) {
         let node = node(flavour);
         let host = Server::build(flavour).without_coordinator().start();

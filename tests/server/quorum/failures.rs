@@ -264,7 +264,8 @@ on_every_server! {
         assert_eq!(quorum[4].call(("LOCK.QRENEW", "k", "o", LONG)), -1);
         wait_held(&quorum[3..], "o", token);
         wait_free(&quorum[..3]);
-        // The majority that lost the lock grants it to `x`, and the old holder then gets 0.
+        // Nodes 0-2 have lost the lock of `o`, and grant it to `x`. A renewal or release by `o` then gets 0 (held by
+        // another owner).
         let next = take(&quorum[0], "x");
         assert!(next > token);
         assert_eq!(quorum[4].call(("LOCK.QRENEW", "k", "o", LONG)), 0);
@@ -533,7 +534,8 @@ on_every_server! {
         wait_free(&quorum[..3]);
     }
 
-    /// If too few nodes reply, the result is `NOQUORUM` rather than nil, even if one of them refused.
+    /// One of five nodes refuses an acquire. The reply is nil while three nodes are running. With only two, it is
+    /// `NOQUORUM` despite the refusal.
     fn nil_is_the_answer_of_a_majority(flavour) {
         let mut quorum = Quorum::start(flavour, 5);
         quorum.set("quorum.node-timeout", &short());
@@ -560,7 +562,8 @@ on_every_server! {
         assert!(ask(&quorum[4], "x").is_nil());
         assert_eq!(quorum[4].call("LOCK.QRELEASE k o"), 1);
         wait_free(&quorum);
-        // A node with `appendfsync everysec` does not vote after a crash, so the others must form the majority.
+        // A node with `appendfsync everysec` may lose votes in a crash, so it does not vote for a while after it
+        // restarts. Restart three of the five nodes that way, one by one. After the third, no majority can vote.
         let mut forgetful = Vec::new();
         for count in 1..=3 {
             let port = quorum.last().unwrap().port();
