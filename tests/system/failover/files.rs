@@ -1,5 +1,5 @@
-//! Tests of restarts with `appendfsync always`. The server trusts its append-only file and grants locks at once, unless
-//! an earlier run has marked the file as possibly out of date.
+//! Tests of restarts of a standalone server with `appendfsync always`. The server trusts its append-only file and
+//! grants locks at once, unless an earlier run has marked the file as possibly out of date.
 
 use testkit::waiters::LONG;
 use testkit::{Flavour, Server, ServerBuilder, on_every_server, wait_until};

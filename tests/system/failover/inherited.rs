@@ -84,8 +84,8 @@ on_every_server! {
     }
 
     fn a_restart_does_not_end_a_quiet_time(flavour) needs(replicaof) {
-        // `demote` leaves the server a replica, but its configuration file has no `replicaof`. So in both cases the
-        // server restarts as a primary, and must refuse grants with `QUIET`.
+        // The server restarts as a primary even after `demote`, because its configuration file has no `replicaof`. So
+        // after either role change, the restarted server must refuse grants with `QUIET`.
         for change_role in [fail_over, demote] {
             let mut server = start(flavour, LONG);
             assert_eq!(server.call("SET other v"), "OK");

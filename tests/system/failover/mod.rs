@@ -1,13 +1,13 @@
 //! Verifies `docs/failures.md`: failures that lose locks, and the *quiet time* after them, in which a server grants no
 //! new locks so that the lost leases can expire.
 //!
-//! - `failures`: each failure of a primary causes two holders by default, and one with the documented settings.
-//!   `make test-failover` repeats them `REDIS_LOCK_FAILOVERS` times.
+//! - `failures`: failures of a primary that give a lock to two holders by default, but not with the documented
+//!   settings. `make test-failover` repeats each failure `REDIS_LOCK_FAILOVERS` times.
 //! - `cut`: a holder moves to the new primary, while a waiter stays on the partitioned or frozen old one.
 //! - `cluster`: cluster failovers, and slots that migrate during a quiet time.
 //! - `quiet`: replies during a quiet time.
-//! - `proof`: which failovers end the quiet time early. `make test-failover` repeats the cases that must not end it
-//!   early.
+//! - `proof`: which failovers end the quiet time early. `make test-failover` repeats the `stays_quiet_*` tests, in
+//!   which it must not end early.
 //! - `returns`: a primary loses its replicas and gets one back.
 //! - `costs`: the documented cost of routine events.
 //! - `freeze`: `WATCHDOG` on a primary that freezes briefly.
@@ -16,8 +16,8 @@
 //! - `files`: which append-only files a server trusts at startup.
 //! - `inherited`: holds and quiet times inherited from a primary or across a restart.
 //!
-//! Two facts about the servers themselves are not tested: how soon Sentinel demotes the old primary, and how `WAIT`
-//! behaved before Redis 7.0.12.
+//! These tests do not verify what `docs/guarantees.md` says about how soon Sentinel demotes the old primary, and how
+//! `WAIT` behaved before Redis 7.0.12.
 
 mod cluster;
 mod costs;

@@ -41,7 +41,7 @@ impl Trio {
         }
     }
 
-    /// Grants a lock that does not reach `new`.
+    /// Acquires a lock on `old` while replication to `new` is held back, so that `new` lacks the lock.
     fn lose_a_grant(&self) {
         self.link.hold_back_from(self.new.port());
         acquire(&self.old, "lost");

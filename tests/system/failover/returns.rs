@@ -64,7 +64,7 @@ impl<const REPLICAS: usize> Servers<REPLICAS> {
         wait_until("the replicas to have all", || {
             connection.call(("WAIT", all, 100)) == all
         });
-        // Wait a second, since the module reads the acknowledgements only on the server's next cron tick.
+        // Wait at least a second, so that the module's periodic check of the replicas sees the acknowledgements.
         let uptime = || self.old.info_number("server", "uptime_in_seconds");
         let acknowledged_at = uptime();
         wait_until("a second to pass", || uptime() > acknowledged_at + 1);
@@ -171,7 +171,8 @@ on_servers! {
     }
 }
 
-// Redis 7.0 is excluded, since it does not tell a command filter which client sent `SYNC`.
+// Redis 7.0 is excluded, because the module ignores `SYNC` there: that version does not tell the module's command
+// filter which client sent a command.
 on_servers! {
     [redis_7_2, redis_7_4, redis_8_0, redis_8_2, redis_8_8, redis_8_10, valkey_8_1, valkey_9_0, valkey_9_1]
 

@@ -1,12 +1,12 @@
-//! Starts a cluster with the settings of `docs/failures.md`. The first shard serves nearly all slots, and each other
-//! shard serves one.
+//! Starts a cluster with replica migration disabled, as `docs/failures.md` requires. The first shard serves nearly all
+//! slots, and each other shard serves one.
 
 use testkit::{Server, ServerBuilder, free_port};
 
 use super::site::eventually;
 
-/// Starts shards of the given sizes. The first server of each shard is its primary, whose startup pause in grants is
-/// ended with `LOCK.QUIET END`.
+/// Starts shards of the given sizes. The first server of each shard is its primary. Each primary is sent
+/// `LOCK.QUIET END`, so that it does not pause grants as it normally would after starting.
 pub(super) fn start<const SHARDS: usize>(
     sizes: [usize; SHARDS],
     build: impl Fn() -> ServerBuilder,

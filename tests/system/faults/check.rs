@@ -3,17 +3,19 @@
 //! [`check`] is a pure function of the history. It reports only definite violations, however slow the machine was.
 //!
 //! - **A definite hold** is a period in which a client certainly holds a lock. It begins when the client receives the
-//!   grant. It ends at the earliest of: the client sending its last release, `ttl` after the request was sent, or a
-//!   fault that may end it. A successful release, renewal or guard proves that the hold lasted until that request was
-//!   sent.
+//!   grant. It ends at the earliest of: the client sending its last release, the end of the lease (counted from when
+//!   the acquire or renewal was sent), or a fault that may end the hold. A successful release, renewal or guard proves
+//!   that the hold lasted until that request was sent.
 //! - **Replies**: the server must recognise a definite hold, and accept exactly one release per grant.
-//! - **Tokens**: a request sent after another grant was received gets a higher token. A re-entry keeps its token.
+//! - **Tokens**: a request sent after another grant of the same lock was received gets a higher token. A re-entry keeps
+//!   its token.
 //! - **Order**: waiters observed in a queue are granted in that order, and before any request sent later.
 //! - **A failover that loses writes** does not excuse a second holder. The owner of a lost grant or renewal may be told
 //!   that it has no lock, but it counts as a holder until then, or until its lease ends. The one exemption is a lost
 //!   re-entry: the lock may then be free one release early.
 //! - **`WATCHDOG`**: a hold lasts for as long as its connection is seen to be open.
-//! - **Leases** never exceed `lock.max-ttl`, nor the longest ttl of a holder that knows of its grant.
+//! - **Leases** never exceed `lock.max-ttl`. Once a holder knows of its grant, the lease must not exceed the longest
+//!   ttl that it requested either, unless a failover may have lost its writes or the grant may be from another server.
 //! - **Guarded [counters]** must equal the number of increments that were made through `LOCK.GUARD`.
 
 mod counters;
@@ -37,7 +39,7 @@ pub(super) enum Rule {
     Lost,
     /// A release, renewal or guarded command succeeded for an owner that had no hold left.
     Balance,
-    /// A request never got a reply.
+    /// A request got no reply, although its connection stayed open.
     Open,
     /// A lease that is longer than its holder asked for, or than the server allows.
     Lease,
@@ -87,12 +89,14 @@ struct Hold {
     lease: u64,
     /// The time until which the hold definitely lasts.
     until: u64,
-    /// The earliest time at which the lease can expire on a new primary that missed this hold's latest writes.
-    /// [`NEVER`] if no failover can have lost any of them.
+    /// The earliest time at which the lease can expire on a new primary that missed this hold's latest writes. 0 if the
+    /// grant itself may be lost. [`NEVER`] if no write can be lost, or if a later renewal has safely replaced the
+    /// lease.
     replicated_lease: u64,
     /// The number of this hold's re-entries that a failover may have lost.
     doubtful: u64,
-    /// The longest ttl that its owner asked for, in milliseconds.
+    /// The longest ttl that the owner requested for this hold, in milliseconds. `u64::MAX` if the grant may have come
+    /// from another server, since the lease can then be longer than requested.
     longest_ttl: u64,
 }
 
@@ -381,7 +385,8 @@ impl Checker<'_> {
         }
     }
 
-    /// Applies a request that uses an existing hold. `lease` is the new deadline if the request is a renewal.
+    /// Applies a request that uses an existing hold. `lease` is the new deadline if the request is a renewal. Returns
+    /// the hold that ended and the current hold, if any.
     fn follow_use(
         &mut self,
         op: &Op,
@@ -409,7 +414,8 @@ impl Checker<'_> {
                 return (Some(ended(hold, op.sent)), None);
             }
             Outcome::Refused => {}
-            // The outcome is unknown, so the request may have shortened the lease.
+            // There was no reply. A renewal may have run and shortened the lease, so assume the earlier deadline. After
+            // any other request, count the hold only until the request was sent.
             _ => {
                 let shorter = lease.unwrap_or(op.sent).max(op.sent);
                 hold.until = hold.until.min(shorter);
@@ -529,7 +535,7 @@ impl Checker<'_> {
     }
 }
 
-/// Returns `hold`, changed so that it counts as certainly held only until `sent` at the latest.
+/// Caps `hold.until` at `sent`, so that the checker does not count the lock as held after that time.
 fn ended(mut hold: Hold, sent: u64) -> Hold {
     hold.until = hold.until.min(sent);
     hold

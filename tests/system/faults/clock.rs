@@ -6,7 +6,8 @@ use super::stage::Stage;
 use testkit::waiters::nobody_waits;
 use testkit::{Flavour, Server, SetClock, on_every_server, unix_micros, wait_until};
 
-/// The size of a clock jump in milliseconds. Leases that are not meant to expire are longer.
+/// The size of a clock jump in milliseconds. It is shorter than the workload's usual lease, so that a jump does not
+/// expire every lock.
 const STEP: i64 = 3_000;
 
 /// A server with a clock that can be set.
@@ -54,7 +55,7 @@ on_every_server! {
     }
 
     /// Runs the random workload while the clock jumps back and forth. A forward jump shortens leases and a backward
-    /// jump lengthens them. Tokens still rise, and timeouts are unaffected.
+    /// jump lengthens them. Tokens must still rise.
     fn the_clock_is_set(flavour) {
         let (server, clock) = server(flavour);
         let stage = Stage::new(&server);

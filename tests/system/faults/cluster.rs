@@ -102,7 +102,8 @@ impl Locks {
     }
 }
 
-/// Picks one of the two primaries other than `master`. The choice alternates every `LOCKS` turns.
+/// Picks the target of migration number `turn`: one of the two primaries other than `master`. The choice alternates
+/// every `LOCKS` migrations.
 fn other(master: usize, turn: usize) -> usize {
     (master + 1 + turn / LOCKS % 2) % MASTERS
 }

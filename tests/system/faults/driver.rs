@@ -1,8 +1,9 @@
 //! Drives many clients from one thread.
 //!
-//! Each client is one owner with at most one request in flight. When its connection closes, the owner is *dead* and a
-//! new one replaces it. A dead owner's locks stay held until they expire or the *caretaker* releases them. The
-//! caretaker is an extra client that also inspects holders and queues, deletes locks, and disconnects clients.
+//! Each client is one owner with at most one request in flight. When a client loses a connection or is forced to
+//! disconnect, its owner is *dead* and the client continues as a new owner. A dead owner's locks stay held until they
+//! expire or the *caretaker* releases them. The caretaker is an extra client that also inspects holders and queues,
+//! deletes locks, and disconnects clients.
 
 use std::fmt::Write;
 use std::io;
@@ -35,7 +36,7 @@ const LONG_REST: u64 = 500 * MS;
 /// The interval between requests of the caretaker, the client that inspects locks and cleans up.
 const ROUND: u64 = MS / 2;
 
-/// The timeout for all clients to finish at the end of a round.
+/// How long `Driver::drain` waits for the clients to finish their requests and release their locks.
 const DRAIN: u64 = 60_000 * MS;
 
 /// The server behaviour that clients must expect in a scenario.
@@ -47,7 +48,7 @@ pub(super) struct Manners {
     pub(super) is_cluster: bool,
 }
 
-/// A lock that a client has, as far as it knows.
+/// A lock that a client believes it holds.
 #[derive(Clone, Copy)]
 struct Held {
     key: usize,
@@ -92,7 +93,7 @@ struct Pending {
     text: String,
     sent: u64,
     connection: usize,
-    /// The number of replies to skip first, such as that of `ASKING`.
+    /// The number of replies to skip before this request's own: 1 while the reply to a preceding `ASKING` is due.
     before: usize,
 }
 
@@ -666,7 +667,8 @@ impl<'a> Driver<'a> {
     }
 
     /// Processes the replies to `LOCK.INFO` and `LOCK.QUEUE`: schedules releases for holders that have disconnected,
-    /// and records the queue for the order check. A queue with one waiter is recorded only sometimes.
+    /// and records the queue for the order check. An empty queue is not recorded, and a queue with one waiter only 20%
+    /// of the time.
     fn look(&mut self, key: usize, sent: u64, returned: u64, info: &Reply, queue: &Reply) {
         let owners = info.field("owners").items();
         let names = owners.chunks(2).map(|owner| &owner[0]);

@@ -5,7 +5,7 @@
 
 use std::time::Instant;
 
-/// The clock of a run.
+/// The monotonic clock that supplies the timestamps in a [`History`].
 #[derive(Clone, Copy)]
 pub(super) struct Clock(Instant);
 
@@ -23,7 +23,7 @@ impl Clock {
 /// One millisecond in nanoseconds.
 pub(super) const MS: u64 = 1_000_000;
 
-/// A time that never comes.
+/// A timestamp later than all others, for an event that never happens.
 pub(super) const NEVER: u64 = u64::MAX;
 
 /// How a request wants to hold its lock.
@@ -143,7 +143,8 @@ pub(super) struct Loss {
     pub(super) to: u64,
 }
 
-/// A whole run. Each owner's requests are in the order in which they were sent.
+/// The requests, queue observations and faults that a test recorded. Each owner's requests are in the order in which
+/// they were sent.
 #[derive(Clone, Debug, Default)]
 pub(super) struct History {
     pub(super) ops: Vec<Op>,

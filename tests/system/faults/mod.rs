@@ -5,9 +5,9 @@
 //! class of fault.
 //!
 //! - `REDIS_LOCK_SEED`: the random seed, which a failure prints. It does not reproduce the interleaving in the server.
-//! - `REDIS_LOCK_OPERATIONS`: the number of requests per test, as `100000`, or with overrides for some servers, as
-//!   `100000 valkey-9.1=1000000`.
-//! - `REDIS_LOCK_RESULTS`: a file to which each test appends a line of results.
+//! - `REDIS_LOCK_OPERATIONS`: the number of requests per call of `run::run`, as `100000`, or with overrides for some
+//!   servers, as `100000 valkey-9.1=1000000`.
+//! - `REDIS_LOCK_RESULTS`: a file to which each call of `run::run` appends a line of results.
 //!
 //! `make torture` is a long run. Do not change the machine's clock while it runs.
 

@@ -43,7 +43,8 @@ struct Findings {
     operations: usize,
     grants: usize,
     faults: usize,
-    /// The number of holds that were lost to faults for which this is acceptable, such as a crash without persistence.
+    /// The number of violations excused by a clock jump or by a server-wide fault such as a crash without persistence.
+    /// It serves as an estimate of how many holds those faults ended.
     ended: usize,
     violations: Vec<Violation>,
     odd: Vec<String>,
@@ -93,7 +94,8 @@ pub(super) fn run(
     findings.assert_none();
 }
 
-/// Injects faults until the clients have sent `target` requests. Returns the number of faults.
+/// Runs the clients and injects faults, until at least `target` requests are recorded and `FAULTS` faults were
+/// injected. Returns the number of faults.
 fn drive(
     driver: &mut Driver<'_>,
     stage: &Stage,
@@ -128,7 +130,7 @@ impl Findings {
         self.violations.extend(check(&history));
         self.odd.extend(odd);
         if self.violations.is_empty() {
-            // The history is valid. For the statistics, count the holds that faults cut short. To find them, remove the
+            // The history is valid. For the statistics, estimate how many holds the faults cut short. Remove the
             // server-wide faults and clock jumps from the history and check it again: without that excuse, those holds
             // are reported as violations.
             history.breaks.retain(|of| of.key.is_some());

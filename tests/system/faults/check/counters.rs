@@ -1,7 +1,8 @@
 //! Checks the counters that clients increment through `LOCK.GUARD` for lost or extra updates.
 //!
-//! A counter starts at 0. Each value that a client sees is an earlier value plus the increments in
-//! between: at least those that were acknowledged and cannot be lost, at most those that may have run.
+//! A counter starts at 0. Each value that a client sees must lie between two bounds. The lower bound counts the
+//! increments that were acknowledged and that no failover can have lost. The upper bound counts all increments that may
+//! have run.
 
 use std::collections::BTreeMap;
 

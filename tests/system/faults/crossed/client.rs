@@ -69,8 +69,8 @@ impl<'a> Client<'a> {
             while self.pause() && self.seat(|seat| seat.steps_aside) {}
             // Choose the identity for the next acquire. After a clean release, some clients keep their owner name on
             // purpose: if a failover loses that release, they meet their own stale lock on the new primary. The first
-            // arm keeps the request id too, so the next acquire looks like a retry. In the second arm it gets a new id,
-            // and looks like a re-entry.
+            // arm keeps the request id too, so the next acquire looks like a retry. The second arm keeps only the
+            // owner, so the next acquire looks like a re-entry.
             match self.lane.style {
                 Style::Plain | Style::Shared | Style::Permits if is_released && steps_aside => {
                     continue;

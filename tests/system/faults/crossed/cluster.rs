@@ -219,7 +219,7 @@ impl Clustered {
         stage.send_all_to(self.port());
     }
 
-    /// Attaches `replica` to the new primary if it still follows the old one, as the runbook advises.
+    /// Attaches `replica` to the new primary if it still follows the old one, as `docs/runbooks.md` advises.
     fn gather(&self, replica: &Server) {
         let primary = self.shard.primary();
         if replica.info_number("replication", "master_port") != u64::from(primary.port()) {

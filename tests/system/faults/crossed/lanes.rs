@@ -3,7 +3,7 @@
 
 use crate::faults::history::Mode;
 
-/// `lock.max-ttl`, and the ttl of renewals, in milliseconds.
+/// The servers' `lock.max-ttl`, in milliseconds. Renewals without `WATCHDOG` request this ttl.
 pub(super) const MAX_TTL: u64 = 4_000;
 
 /// The ttl of acquires, in milliseconds. A lock granted to a queued request has a lease of up to [`MAX_TTL`] until the
@@ -30,7 +30,7 @@ pub(super) enum Style {
 /// What a holder does while the topology changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Upkeep {
-    /// The holder keeps renewing, re-entering and writing through `LOCK.GUARD`, on whichever server has its lock.
+    /// The holder keeps renewing and writing through `LOCK.GUARD`. With [`Style::Reentrant`], it also re-enters.
     Active,
     /// The holder sends no requests, as if it were partitioned, and assumes that it has the lock until its lease ends.
     CutOff,

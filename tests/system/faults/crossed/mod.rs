@@ -1,4 +1,4 @@
-//! Tests every way to hold a lock against every topology change.
+//! Tests several kinds of locks under topology changes: failovers, partitions and slot migrations.
 //!
 //! Clients compete in groups called [`lanes`], one for each kind of lock and way to keep its lease. Before each change,
 //! the [`stage`] waits until every lane has a holder, so every run covers every combination. The seed determines the

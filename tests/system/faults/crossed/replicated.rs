@@ -120,7 +120,7 @@ impl Replicated {
         stage.send_all_to(self.port());
         self.attach(1);
         self.shard.wait_for_replicas();
-        // Resume grants at once, which the documentation allows after a failover that lost no writes.
+        // Resume grants at once. `LOCK.QUIET END` checks nothing, but is safe here because `FAILOVER` lost no writes.
         ok(self.shard.primary(), "LOCK.QUIET END");
         stage.end_change();
     }

@@ -32,7 +32,7 @@ pub(super) struct Acquire {
     pub(super) inbox: Option<Inbox>,
     /// The send time of the first attempt that may have been granted without the client's knowledge.
     pub(super) pending_since: Option<u64>,
-    /// The ports of the servers that received an attempt since `pending_since`.
+    /// The ports of the servers that may have granted the request: those where an attempt did not end in a nil reply.
     pub(super) ports: BTreeSet<u16>,
 }
 

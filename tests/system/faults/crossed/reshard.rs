@@ -87,7 +87,7 @@ impl Load {
     }
 }
 
-/// Moves the slots from the first primary to the second. The error has the output of `redis-cli`.
+/// Moves `SLOTS` slots from the first primary to the second. If `redis-cli` fails, the error includes its output.
 fn reshard(cluster: &Cluster) -> Result<(), Box<dyn std::error::Error>> {
     let path = cluster.nodes[0].dir().join("reshard.log");
     let log = File::create(&path)?;

@@ -17,8 +17,8 @@ pub(super) struct Router {
 }
 
 impl Router {
-    /// Sends a request and follows redirects. Returns `None` if the connection failed, in which case the request may
-    /// have run.
+    /// Sends a request and follows redirects. Returns `None` if an open connection broke, in which case the request may
+    /// have run. A failure to connect is returned as an `UNREACHABLE` error reply.
     pub(super) fn call(&mut self, port: u16, request: &str) -> Option<Reply> {
         let mut reply = self.call_at(port, request)?;
         for _ in 0..MAX_REDIRECTS {

@@ -1,4 +1,4 @@
-//! A primary with two replicas, in a cluster or by itself.
+//! A primary with two replicas, used both with and without cluster mode.
 
 use testkit::random::Random;
 use testkit::{Flavour, Server, ServerBuilder};

@@ -31,10 +31,11 @@ pub(super) trait Layout {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// Holders release after a few requests.
+    /// Each client releases its lock after a few requests, so the locks keep changing hands.
     #[default]
     Churn,
-    /// A client that acquires a lock is *pinned*: it keeps the lock until the test unpins it.
+    /// A client that acquires a lock is *pinned*: it keeps the lock until the test unpins it. The exclusive client of a
+    /// shared lock is never pinned.
     Pin,
     /// The topology is changing. Clients that are keeping a lock behave as their [`Upkeep`] specifies.
     Change,
@@ -160,8 +161,8 @@ impl Stage {
         });
     }
 
-    /// Makes a current holder release its lock, and waits until another client holds it. Does so in all
-    /// [`Upkeep::CutOff`] lanes and in about half of the others.
+    /// Tells one holder to release its lock in each [`Upkeep::CutOff`] lane, and in about half of the other lanes. Then
+    /// waits until every [`Lane`] has a client that is keeping its lock.
     pub(super) fn replace_holders(&self, random: &mut Random) {
         for lane in Lane::all() {
             if lane.upkeep == Upkeep::CutOff || random.chance(50) {
@@ -182,8 +183,8 @@ impl Stage {
         self.clock.now()
     }
 
-    /// Whether leases that started at time `began` still have time left: less than three quarters of `MAX_TTL` has
-    /// passed. The checker can detect a wrong grant only while the previous holder's lease is still running.
+    /// Whether less than three quarters of `MAX_TTL` has passed since `began`, so that leases which started then have
+    /// not expired. The checker can detect a wrong grant only while the previous holder's lease is still running.
     pub(super) fn leases_still_run(&self, began: u64) -> bool {
         self.clock.now() < began + MAX_TTL * MS * 3 / 4
     }
