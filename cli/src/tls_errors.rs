@@ -81,7 +81,8 @@ pub(crate) fn explain(error: &str) -> Option<String> {
     if let Some((_, words)) = CAUSES.iter().find(|(name, _)| error.contains(name)) {
         return Some((*words).to_owned());
     }
-    // rustls already has readable messages for a wrong host name, validity period or key usage.
+    // For other certificate errors, pass on the text from rustls. It is already readable for a wrong host name,
+    // validity period or key usage.
     let (_, cause) = error.split_once("invalid peer certificate: ")?;
     let cause = match cause.split_once("OtherError(") {
         Some((_, name)) => name.trim_end_matches(')'),

@@ -31,7 +31,8 @@ impl Replica {
         Err(Failure::failed(format!("{} {problem}", self.address)))
     }
 
-    /// Whether this replica may be promoted. Operators forbid that by setting its `replica-priority` to 0.
+    /// Whether this replica may be chosen automatically for promotion. Operators forbid that by setting its
+    /// `replica-priority` to 0.
     pub(super) fn is_candidate(&self) -> bool {
         self.info.field("slave_priority") != "0"
     }

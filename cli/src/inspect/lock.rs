@@ -8,7 +8,7 @@ use redis::Value;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// A lock that has holders, waiters or a watchdog (server-side automatic renewal).
+/// The state of one lock: its holders, waiters and watchdogs (server-side automatic renewals). The lock may be free.
 #[derive(Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Lock {

@@ -111,8 +111,8 @@ impl Snapshot {
     }
 }
 
-/// Whether a field is summed across nodes. Durations, maxima and percentiles use the highest value
-/// instead.
+/// Whether a field of `INFO lock` is summed across nodes. For fields whose names end in `_ms`, `_max` or a percentile,
+/// the highest value is used instead.
 fn is_additive(figure: &str) -> bool {
     !matches!(
         figure.rsplit('_').next(),

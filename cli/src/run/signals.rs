@@ -82,8 +82,8 @@ pub(super) fn restore_default(signal: Signal) -> nix::Result<()> {
     unsafe { signal::signal(signal, SigHandler::SigDfl) }.map(drop)
 }
 
-/// Kills this process with `signal`. Returns only when running as PID 1, as in a container, where
-/// the kernel ignores the signal.
+/// Kills this process with `signal`. This function can still return: for example, the kernel ignores the signal if this
+/// process is PID 1 of a container.
 pub(super) fn die_of(signal: Signal) {
     let _ = restore_default(signal).and_then(|()| signal::raise(signal));
 }

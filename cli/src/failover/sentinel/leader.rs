@@ -72,8 +72,8 @@ impl Sentinel {
     /// Cancels a started failover with `SENTINEL RESET`. Fails if a replica has already been promoted.
     ///
     /// Without the reset, Sentinel would keep the failover in progress for `failover-timeout`. For twice that time it
-    /// would not start another one, even if the primary crashed. No other command clears both the running failover and
-    /// that delay.
+    /// would not start another one, even if the primary crashed. The reset clears both the running failover and that
+    /// delay.
     pub(super) fn cancel(&mut self, shard: &mut Shard) -> Result<()> {
         if self.progress != Progress::Started {
             return Ok(());

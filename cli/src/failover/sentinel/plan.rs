@@ -70,15 +70,15 @@ pub(in crate::failover) fn plan(
 
 fn lack_for_pausing(old: &mut Server) -> Result<Option<Failure>> {
     let user = old.node.user().to_owned();
-    // If ACL DRYRUN fails, assume that we may run CLIENT UNPAUSE. That is safe because the failover tries the command
-    // before it changes anything.
+    // If ACL DRYRUN fails, assume that we may run CLIENT UNPAUSE. That is safe because `promote_while_paused` tries
+    // CLIENT UNPAUSE before it pauses writes.
     let denied = rights::denied_to(old, &user, &[UNPAUSE]).unwrap_or_default();
     Ok(rights::lack(old, &PAUSING_NEEDS)?.or(rights::refusal(old, &user, &denied)))
 }
 
 fn check_views(shard: &Shard, sentinel: &mut Sentinel, checks: &mut Checks) {
     // Wait now until Sentinel is ready to promote a replica, rather than later while writes are paused. A timeout is
-    // ignored, since remaining problems are reported below.
+    // ignored, since the checks below decide whether to refuse the failover.
     let _ = wait_for("Sentinel", shard.timeout, || {
         let view = sentinel.view()?;
         Ok((view.is_ready() || !view.faults().is_empty()).then_some(()))
