@@ -30,7 +30,7 @@ pub(crate) struct Subscriptions {
 #[derive(Clone, Copy)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Needs {
-    /// Whether key changes must be reported, because there are waiters or active quorum votes.
+    /// Whether key changes must be reported, because there are waiters, or this server tracks a lock as a quorum node.
     pub(crate) changes: bool,
     /// Whether disconnects must be reported, because `WATCHDOG` leases or `QUEUE` waiters depend on their connections.
     pub(crate) clients: bool,

@@ -1,11 +1,11 @@
-//! The arguments of all commands.
+//! Fuzzes the parsers of command arguments.
 
 use arguments::{Error, Options, OwnerArg, Word};
 use lock::engine::{Timeout, Wait};
 use lock::lease::MAX_TTL_MS;
 use lock::record::{MAX_OWNER_LEN, MAX_REQUEST_LEN};
 
-/// What stands behind each other in commands.
+/// The argument sequences to parse, modelled on those of the module's commands.
 const SYNTAXES: [&[Part]; 7] = [
     &[
         Part::Key,
@@ -51,13 +51,13 @@ const SYNTAXES: [&[Part]; 7] = [
     &[Part::Keys, Part::Owner],
 ];
 
-/// As `lock.max-keys` is set.
+/// The value of `lock.max-keys` to parse with.
 const MAX_KEYS: u64 = 5;
 
-/// As `lock.max-keep` is set.
+/// The value of `lock.max-keep` to parse with.
 const MAX_KEEP_MS: u64 = 60_000;
 
-/// One or more arguments.
+/// An element of a command's syntax, which consumes one argument or a group of them.
 enum Part {
     Key,
     Keys,
@@ -65,11 +65,12 @@ enum Part {
     Ttl,
     Token,
     Unsigned,
-    /// All that is left.
+    /// The remaining arguments, parsed as options. Only the listed options are allowed.
     Options(&'static [Word]),
 }
 
-/// Reads the arguments of a command. The first byte says of which; the words end with newlines.
+/// Parses `data` as a command's arguments. The first byte selects one of `SYNTAXES`, and the rest is split into
+/// arguments at newlines.
 pub(crate) fn parse(data: &[u8]) {
     let Some((first, rest)) = data.split_first() else {
         return;
@@ -77,7 +78,7 @@ pub(crate) fn parse(data: &[u8]) {
     let syntax = SYNTAXES[usize::from(*first) % SYNTAXES.len()];
     let words: Vec<&[u8]> = rest.split(|byte| *byte == b'\n').collect();
     if let Err(error) = read(syntax, &words) {
-        // What becomes the reply is one line without a NUL, however long the argument.
+        // The error text becomes the reply, so it must be short and free of control characters, whatever the input.
         let text = error.to_string();
         assert!(text.len() < 500, "{text}");
         assert!(
@@ -134,7 +135,7 @@ fn read(syntax: &[Part], words: &[&[u8]]) -> Result<(), Error> {
     arguments::end(&mut args)
 }
 
-/// Reads options, and reads them once more by hand: what is said to be there is there once.
+/// Parses the remaining arguments as options, and checks the result against the raw arguments.
 fn check_options<'a>(
     args: &mut (impl ExactSizeIterator<Item = &'a [u8]> + Clone),
     allowed: &[Word],
@@ -155,7 +156,8 @@ fn check_options<'a>(
             Timeout::Millis(millis) => millis.get(),
         };
         assert!(millis <= MAX_TTL_MS.unsigned_abs());
-        // An id may be `BLOCK`, and then its place is not that of the option.
+        // Skip the comparison if there is a request id. The id could be the word `BLOCK`, which `value_of` would
+        // mistake for the option.
         assert!(
             options.request.is_some() || value_of("BLOCK") == Some(millis.to_string().as_bytes())
         );
@@ -191,11 +193,11 @@ fn check_options<'a>(
             Mode::Exclusive { .. } => panic!("SHARED is not exclusive"),
         };
     }
-    // A place that is kept has an id, and no longer than is allowed.
+    // A request that waits with `QUEUE` must have a request id, and a keep time within `lock.max-keep`.
     if let Ok(Wait::Keep { keep_ms, .. }) = options.wait(MAX_KEEP_MS) {
         assert!(options.request.is_some() && (1..=MAX_KEEP_MS).contains(&keep_ms));
     }
-    // Each word was one of an option.
+    // The parsed options must account for every argument.
     assert_eq!(left, 0);
     assert_eq!(args.len(), 0);
     Ok(())

@@ -1,4 +1,4 @@
-//! What keys hold, which anybody may have written: strings, hashes, and the members of sets.
+//! Fuzzes the parsers of stored locks: strings, hashes and sorted sets. Any client can write arbitrary data to these.
 
 use lock::fence::Token;
 use lock::lease::Deadline;
@@ -9,7 +9,7 @@ use lock::rules::{
 use lock::share;
 use lock::{lease::Ttl, time::UnixMicros};
 
-/// Reads bytes as everything that they can be.
+/// Parses `data` in turn as a string value, a hash entry, a sorted set member and a score.
 pub(crate) fn parse(data: &[u8]) {
     record(data);
     hold(data);
@@ -24,7 +24,7 @@ pub(crate) fn parse(data: &[u8]) {
     }
 }
 
-/// A record has one spelling.
+/// Checks that a parsed record encodes back to the same bytes, and that its token and hold count are in range.
 fn record(data: &[u8]) {
     if let Some(record) = Record::parse(data) {
         assert_eq!(record.encode().as_slice(), data);
@@ -33,7 +33,7 @@ fn record(data: &[u8]) {
     }
 }
 
-/// Every string is a hold of somebody, who can end and renew it, and of nobody else.
+/// Checks that any string reads as a held lock, with `Layout::Plain` if and only if it is not a valid `Record`.
 fn hold(data: &[u8]) {
     let deadline = Some(Deadline(5_000));
     let hold = Hold::of_string(data, deadline);
@@ -41,7 +41,7 @@ fn hold(data: &[u8]) {
     used(&hold);
 }
 
-/// A hash is a hold if its value is a count.
+/// Checks the lock stored as a hash with the single field `owner`, if the field's value `count` is a valid hold count.
 fn hash(owner: &[u8], count: &[u8]) {
     if let Some(hold) = Hold::of_hash(owner.to_vec(), count, None) {
         assert_eq!(hold.layout, Layout::Hash);
@@ -49,7 +49,8 @@ fn hash(owner: &[u8], count: &[u8]) {
     }
 }
 
-/// Ends and renews a hold.
+/// Checks that another owner cannot release `hold`. If its own owner has a valid name, also checks that this owner can
+/// release and renew it.
 fn used(hold: &Hold<'_>) {
     assert!(hold.holds >= 1);
     let state = LockState::Exclusive(hold.clone());
@@ -83,7 +84,8 @@ fn used(hold: &Hold<'_>) {
     let _ = state.own(Requester::of(owner).owner);
 }
 
-/// A member of a set names at most one thing, and is what is written for that.
+/// Checks that a sorted set member parses as at most one kind (holder, token or request id), and encodes back to the
+/// same bytes.
 fn member(data: &[u8]) {
     let holder = share::owner_of_holder(data);
     let token = share::owner_of_token(data);
@@ -105,7 +107,7 @@ fn member(data: &[u8]) {
     }
 }
 
-/// A score is a deadline, or a token, or nothing.
+/// Checks that a score never parses as both a deadline and a token, and that the parsed value matches the score.
 fn score(score: f64) {
     let deadline = share::deadline_of_score(score);
     let token = share::token_of_score(score);

@@ -1,4 +1,4 @@
-//! What the fuzzers feed with bytes: the parts of the module that need no server.
+//! The entry points of the fuzz targets. They test parts of the module that run without a server.
 
 mod commands;
 mod layouts;
@@ -6,30 +6,30 @@ mod layouts;
 use lock::models;
 use std::fmt::{Debug, Display};
 
-/// The longest history: what is wrong shows in a short one.
+/// The maximum number of operations per input. Short sequences are usually enough to expose a bug.
 const LONGEST: usize = 200;
 
-/// Arguments of commands.
+/// Fuzzes the parsers of command arguments.
 pub fn arguments(data: &[u8]) {
     commands::parse(data);
 }
 
-/// Values of keys, and members and scores of sets.
+/// Fuzzes the parsers of stored locks: string values, hash entries, and the members and scores of sorted sets.
 pub fn records(data: &[u8]) {
     layouts::parse(data);
 }
 
-/// Histories of one lock, against a model.
+/// Runs a sequence of operations on one lock, and compares the results with a reference model.
 pub fn rules(data: &[u8]) {
     compare(data, models::rules::check);
 }
 
-/// Histories of several locks with their queues, against a model.
+/// Runs a sequence of operations on several locks and their queues, and compares the results with a reference model.
 pub fn engine(data: &[u8]) {
     compare(data, models::engine::check);
 }
 
-/// Makes a history out of bytes, and has it checked.
+/// Decodes `data` into operations of `N` bytes each, and passes them to `check`. Panics if `check` fails.
 fn compare<const N: usize, O: From<[u8; N]> + Debug, E: Display>(
     data: &[u8],
     check: impl FnOnce(Vec<O>) -> Result<(), E>,

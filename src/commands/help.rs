@@ -6,7 +6,7 @@ use crate::locks::Locks;
 use module_api::{Args, Command, Context, KeySpec, Reply, Spec, is_module_loaded};
 
 /// The help lines for the quorum coordinator module's commands. The two modules do not link to each other, so the lines
-/// are copied here, and a test compares them with `COMMAND DOCS`.
+/// are copied here. A test compares their summaries with `COMMAND DOCS`.
 const QUORUM_LINES: &[&str] = &[
     "LOCK.QACQUIRE key owner ttl [BLOCK timeout] [SHARED]: \
      Acquires a lock on a quorum, optionally waiting for it; times are in milliseconds",

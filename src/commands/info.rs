@@ -59,8 +59,9 @@ impl Command<Locks> for Info {
 /// The maximum number of holders that `LOCK.INFO` lists when `COUNT` is not given.
 const SHOWN: usize = 100;
 
-/// Builds the reply, which always has the same fields in the same order. `ttl` follows `PTTL`: -1 without a TTL, -2
-/// without a key. For a shared lock, `token` and `age` describe the latest grant, and `ttl` the longest lease.
+/// Builds the reply, which always has the same fields in the same order. `ttl` follows `PTTL`: -1 without a TTL, -2 for
+/// a free lock. For a shared lock, `token` and `age` describe the share with the highest token, and `ttl` is the key's
+/// TTL.
 fn describe(holders: &Holders, waiters: usize, now: UnixMillis) -> Reply {
     let some = &holders.some;
     let is_held = holders.is_held;

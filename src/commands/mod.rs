@@ -25,7 +25,7 @@ use crate::locks::Locks;
 use module_api::Entry;
 pub(crate) use on_primary::OnPrimary;
 
-/// The first version of the module.
+/// The module's first version. Table entries give it as the version that introduced their command.
 pub(crate) const FIRST: &std::ffi::CStr = c"0.1.0";
 
 /// The module's command table, apart from the deprecated commands.

@@ -1,4 +1,5 @@
-//! Turns facts about a running server into advice. Tests run each advised `CONFIG SET` verbatim.
+//! Turns facts about a running server into advice. `tests/runbooks/advice.py` extracts the `CONFIG SET` commands from
+//! the advice that it gets, and runs them verbatim.
 
 /// Prefix of an informational line, which does not make the server unhealthy.
 pub(super) const NOTE: &str = "Note: ";
@@ -25,7 +26,7 @@ pub(super) struct Facts {
     pub(super) needs_replicas: bool,
     /// The settings read with `CONFIG GET`. `None` if `CONFIG` is disabled or renamed.
     pub(super) settings: Option<Settings>,
-    /// Whether a client has used `WATCHDOG` here.
+    /// Whether a lock is held with `WATCHDOG` now, or the watchdog has renewed a lease before.
     pub(super) uses_watchdog: bool,
     pub(super) blocked: u64,
     pub(super) max_blocked: u64,
@@ -60,8 +61,8 @@ pub(super) enum AppendOnly {
 /// The largest clock jump that is not reported. Such a jump is harmless for leases of several seconds.
 const SMALL_STEP_MS: u64 = 1_000;
 
-/// The lowest `tcp-keepalive` that is reported as too slow. The server needs twice that time to detect a dead host,
-/// which is two minutes or more.
+/// The lowest `tcp-keepalive` that is reported as too slow for `WATCHDOG`. The server needs twice the keepalive time to
+/// detect a dead host, and renews that host's locks meanwhile.
 const SLOW_KEEPALIVE_S: u64 = 60;
 
 const TWO_HOLDERS: &str = "other clients can then acquire them while they are still in use";

@@ -19,7 +19,7 @@ use startup::Startup;
 /// The first line for a server without a problem.
 const HEALTHY: &str = "Nothing is wrong with this server for locks.";
 
-/// Settings that `redis-lock doctor` compares between servers. None is a secret.
+/// Settings that `LOCK.DOCTOR SETTINGS` reports, so that tools can compare servers. None is a secret.
 const COMPARED: [&str; 9] = [
     "appendonly",
     "appendfsync",
@@ -81,8 +81,8 @@ fn read(ctx: Context<'_>, names: &[&'static str]) -> Vec<(&'static str, String)>
 }
 
 /// The `starts-after-rewrite` entry of `LOCK.DOCTOR SETTINGS`: whether the server could restart with its data after
-/// `CONFIG REWRITE`. Tools need an explicit `yes`, because older modules lack this check, so the absence of a warning
-/// proves nothing.
+/// `CONFIG REWRITE`. Tools need an explicit `yes`. They cannot rely on the absence of a warning, because older modules
+/// lack this check.
 pub(crate) fn next_start(ctx: Context<'_>, locks: &Locks) -> Option<(&'static str, String)> {
     let starts = restart::starts_after_rewrite(&Startup::read(ctx), facts(ctx, locks).append_only)?;
     let answer = if starts { "yes" } else { "no" };

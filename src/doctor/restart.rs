@@ -10,7 +10,7 @@ use std::path::Path;
 /// `LOCK.DOCTOR`, and refuses a server that reports it.
 const REWRITE_BREAKS_START: &str = "Note: CONFIG REWRITE would keep this server from starting";
 
-/// The settings that `LOCK.DOCTOR` may advise changing, with their default values.
+/// The settings that [`unsaved`] compares with the startup configuration, each with its default value.
 const PROTECTIONS: [(&str, &str); 11] = [
     ("appendonly", "no"),
     ("appendfsync", "everysec"),
@@ -101,8 +101,8 @@ pub(super) fn fixed_role(startup: &Startup) -> Vec<String> {
         .collect()
 }
 
-/// Returns a note for each `loadmodule` or `user` directive that is duplicated, or that `CONFIG REWRITE` would
-/// duplicate in the main file. Such a duplicate keeps the server from starting.
+/// Returns a note for each `loadmodule` or `user` directive outside the main configuration file, if there is a main
+/// file. `CONFIG REWRITE` copies these directives into the main file, and the duplicate keeps the server from starting.
 pub(super) fn repetitions(startup: &Startup) -> Vec<String> {
     let mut lines = Vec::new();
     for (line, place) in elsewhere(startup) {

@@ -55,8 +55,8 @@ impl Startup {
         if startup.has_file {
             startup.add_file(Path::new(file), Origin::MainFile);
         }
-        // An empty list means that the command line is unavailable: the module is a shared library, and on Linux only
-        // glibc passes the process's arguments to those.
+        // An empty list means that the command line is unavailable. The module is a shared library, and on Linux only
+        // glibc passes the process's arguments to shared libraries.
         if arguments.is_empty() {
             startup.unreadable.push("its command line".to_owned());
         }
@@ -148,7 +148,7 @@ fn expand(pattern: &Path) -> Vec<PathBuf> {
 }
 
 /// Splits a configuration line into words, and removes their quotes. Escape sequences are not decoded, since the values
-/// that the module checks contain none.
+/// that the module checks normally contain none.
 fn split(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut rest = line.trim_start();

@@ -27,7 +27,7 @@ pub(crate) struct Holders {
     pub(crate) number: usize,
     /// The latest deadline of any holder.
     pub(crate) deadline: Option<Deadline>,
-    /// The token of the last grant.
+    /// The holder's token, or the highest token of a shared lock.
     pub(crate) token: Option<Token>,
     /// The holders selected by `COUNT` or `TOKEN`.
     pub(crate) some: Vec<Holder>,
@@ -136,7 +136,7 @@ pub(super) fn is_held_by(
     })
 }
 
-/// The earliest deadline among the lock's holders, if there is one.
+/// When the next of the lock's leases expires. `None` if the lock is free or has no TTL.
 pub(super) fn next_expiry(key: &KeyView<'_>, now: UnixMillis) -> Option<Deadline> {
     match key.kind()? {
         Kind::SortedSet => share_set::next_expiry(key, now),

@@ -256,7 +256,8 @@ impl Keyspace for Keys<'_> {
             self.accepts_writes = match self.probe_write(lock) {
                 Writable::Yes => Some(true),
                 Writable::NotNow => Some(false),
-                // This key has moved to another cluster node. That says nothing about other keys, so cache no result.
+                // The key has moved to another cluster node, or the probe command is disabled. Neither shows whether
+                // the server accepts writes, so cache no result.
                 Writable::NotHere => None,
             };
         }

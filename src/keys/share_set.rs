@@ -41,7 +41,8 @@ fn of_token(token: Token) -> Scores {
     }
 }
 
-/// The score range of all token members. Their score is the negated token, so the highest token comes first.
+/// The score range of the members that store tokens and request ids. Their score is the negated token, so the highest
+/// token comes first.
 const TOKENS: Scores = Scores {
     min: f64::NEG_INFINITY,
     max: 0.0,

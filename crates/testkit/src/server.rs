@@ -26,8 +26,8 @@ const READY: Duration = Duration::from_secs(20);
 
 /// A running server. Dropping it kills the process and removes its directory.
 ///
-/// If the server no longer replies when it is dropped, the test fails. The server's log is printed whenever the test
-/// fails, for that or any other reason.
+/// If the server no longer replies when it is dropped, the test fails. The end of the server's log is printed in that
+/// case, and also if the test is already panicking.
 pub struct Server {
     // Dropping `follower` compares the replica's data with this server's, which must still be running. So this field is
     // declared, and therefore dropped, before `process`.

@@ -92,8 +92,8 @@ pub fn clear(server: &Server) {
     assert_eq!(server.call("FLUSHALL"), "OK");
 }
 
-/// Calls `attempt` with a time budget in milliseconds, and doubles the budget until it returns true. This makes a test
-/// with a deadline independent of the machine's speed.
+/// Calls `attempt` with a time budget in milliseconds, and doubles the budget until `attempt` returns true. This lets a
+/// test that must act before a deadline pass on a slow machine too.
 pub fn with_time_enough(mut attempt: impl FnMut(i64) -> bool) {
     let mut time = 20;
     wait_until("a time that is long enough", || {

@@ -73,9 +73,9 @@ impl fmt::Debug for Words {
 
 /// What can be sent as a command:
 ///
-/// - a text, which is split at white space: `"SET k v"`, `format!("RELEASE k o TOKEN {token}")`;
-/// - a tuple of texts, bytes and numbers, each of which is one word: `("SET", b"\xff\0", 1000)`;
-/// - an array, slice or vector of one such kind.
+/// - a string, which is split at whitespace: `"SET k v"`, `format!("RELEASE k o TOKEN {token}")`;
+/// - a tuple of strings, bytes and numbers, each of which is one word: `("SET", b"\xff\0", 1000)`;
+/// - an array, slice or vector, each element of which is one word.
 pub trait ToWords {
     /// The words to send.
     fn to_words(&self) -> Words;

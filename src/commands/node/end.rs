@@ -13,8 +13,8 @@ use quorum::node::{Holder, PartEnded};
 /// Releases a quorum lock on this node.
 ///
 /// On success, the reply is the id of the acquire attempt that took the lock. The coordinator can use that id to
-/// release the lock on other nodes. The id is a string, since it may exceed a RESP integer. The reply is 0 if the lock
-/// is held, but not as this owner's quorum lock, and -1 if it is not held.
+/// release the lock on other nodes. The id is a string, since it may exceed a RESP integer. The reply is -1 if the lock
+/// is free, and 0 if it is not this owner's quorum lock or `TOKEN` does not match.
 pub(crate) fn run(
     ctx: Context<'_>,
     mut args: Args<'_>,

@@ -16,7 +16,7 @@ use quorum::node::{Extended, Holder};
 ///
 /// - `[token, attempt, mode]` on success, with which the coordinator can restore the lock on other nodes. `attempt` is
 ///   a string, since it may exceed a RESP integer. `mode` is `exclusive` or `shared`.
-/// - 0 if the lock is held, but not as this owner's quorum lock.
+/// - 0 if another owner holds the lock exclusively, `TOKEN` does not match, or the owner's lock is not a quorum lock.
 /// - `[-1, time]` if the lock is free or has only other readers. `time` is this server's monotonic clock in
 ///   milliseconds.
 pub(crate) fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {

@@ -1,6 +1,6 @@
 //! `LOCK.NODE message key owner [arg ...]`: the messages from a quorum's coordinators to its nodes, one per file.
 //!
-//! They share one command, so that the key has a fixed position, and one ACL permission covers them all.
+//! They share one command, so one ACL permission covers them all. The key, if any, directly follows the message's name.
 
 pub(crate) mod end;
 pub(crate) mod extend;
