@@ -1,10 +1,11 @@
 //! The module's single timer. It is stopped soon after no work is scheduled, because the server refuses to unload a
 //! module with a pending timer.
 //!
-//! It combines a server timer with a high-resolution [`Precise`] timer, if the system provides one. The precise timer
-//! only makes the server timer fire immediately, since only the server timer's callback gets a context that may write.
-//! The server timer follows the wall clock, and is late if that is set back. The precise timer follows the monotonic
-//! clock, and is late for lease expiries if the wall clock is set forward.
+//! It combines a server timer with a high-resolution [`Precise`] timer, if the system provides one. The work is done in
+//! the server timer's callback, because only that callback gets a context that may write. When the precise timer
+//! expires, it just makes the server timer fire immediately. The server timer follows the wall clock, and is late if
+//! that is set back. The precise timer follows the monotonic clock, and is late for lease expiries if the wall clock is
+//! set forward.
 
 use super::api::api;
 use super::clock::{monotonic_clock, wall_clock};

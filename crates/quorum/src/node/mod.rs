@@ -115,7 +115,8 @@ pub struct Node {
     /// The state of each lock, by key. It is a B-tree because a hash table would stall the server while resizing, and
     /// would not shrink when locks expire.
     locks: BTreeMap<Rc<[u8]>, Memory>,
-    /// The keys of `locks`, ordered by when their last lease expires by the monotonic clock. Used to reclaim memory.
+    /// The locks that have an in-memory copy of a lease, ordered by when their last lease expires by the monotonic
+    /// clock. Used to reclaim memory.
     ends: BTreeSet<(MonotonicMillis, Rc<[u8]>)>,
     /// Locks by the time at which their queue has to be rechecked.
     due: BTreeSet<(MonotonicMillis, Rc<[u8]>)>,

@@ -21,8 +21,8 @@ use std::rc::Rc;
 /// A waiter's position in the queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Place {
-    /// The request's arrival time, taken from the first token that it proposed (tokens are timestamps). Unique within a
-    /// coordinator.
+    /// The request's arrival time, taken from the first token that it proposed (tokens are timestamps). It also tells
+    /// apart the waiters of one coordinator.
     pub since: Token,
     /// Identifies the waiter's coordinator, whose Pub/Sub channel is [`CHANNEL`] followed by these bytes.
     pub channel: Rc<[u8]>,

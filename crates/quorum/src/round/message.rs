@@ -57,7 +57,7 @@ impl Request {
     }
 }
 
-/// A message to a node. The key, owner, mode and `ttl` come from the request.
+/// A message to a node. The round's caller adds the key, owner, mode and `ttl` as needed when it builds the command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Message {
     /// Grant the lock, under this token or a higher one.

@@ -32,8 +32,8 @@
 //! A node that may have lost its data replies [`Failed`](NodeReply::Failed) to `Vote`, `Settle` and `Relock` until the
 //! longest allowed `ttl` has passed. It then uses its clock as its highest token.
 //!
-//! **Restarting a lease never shortens it.** Any node may have executed a round that failed, while the client still
-//! relies on the validity of an earlier reply.
+//! **Restarting a lease never shortens it.** A renewal with a shorter `ttl` can fail although nodes have executed it.
+//! The client then still relies on its earlier, longer lease.
 //!
 //! # Why no hold is left behind
 //!
@@ -49,8 +49,9 @@
 //!
 //! A late message must not restore a token after another owner has had the lock, or a renewal could find a majority for
 //! it. A late `Vote` can get the old token only on nodes outside the later owner's majority, which are too few. A late
-//! `Settle` names the token that it replaces, which a node grants only once. A late `Relock` is refused because its
-//! time limit has passed on the node's own clock.
+//! `Settle` changes a token only if the hold still has `from`. If that hold has ended and a late `Vote` has created it
+//! again, its token is higher than `from`. A late `Relock` is refused because its time limit has passed on the node's
+//! own clock.
 //!
 //! A node that lost its data has forgotten its tokens. Tokens still rise, provided that no forgotten token was ahead of
 //! the clocks by more than the time for which the node refused to vote.
@@ -88,10 +89,10 @@ pub(crate) enum Stage {
 /// What depends on the outstanding replies of a round. It determines how long the round waits for slow nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stake {
-    /// No granted lock depends on the outstanding replies. For example, the round is already decided, or is an acquire
-    /// that has no majority yet.
+    /// The round is already decided, or is an acquire that no majority has granted yet.
     Nothing,
-    /// The outstanding replies decide what the client is told, but a holder cannot lose its lock for lack of them.
+    /// The round is a release, or an acquire that a majority has granted with different tokens. The outstanding replies
+    /// decide what the client is told, but no holder loses its lock if they never arrive.
     Reply,
     /// The outstanding replies decide whether a holder keeps its lock.
     Lease,
