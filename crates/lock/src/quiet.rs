@@ -1,6 +1,6 @@
 //! The quiet time: a server that may have lost locks grants none until their leases have expired.
 //!
-//! Grants are also paused after a stall, in which the process did not run for over 2 seconds. A failover may have
+//! Grants can also be paused after a stall, in which the process did not run for over 2 seconds. A failover may have
 //! replaced the primary meanwhile, so it needs time to check that its replicas still follow it.
 //!
 //! The quiet time runs on this server's monotonic clock, but the leases ran on other clocks. So it is extended by 1 %
@@ -47,8 +47,9 @@ pub struct Quiet {
 }
 
 impl Quiet {
-    /// Records that the server is running, and pauses grants if it has just stalled. Call it several times a second. If
-    /// `is_replaceable` is false, a stall between this call and the next is ignored.
+    /// Records that the server is running, and pauses grants if it has just stalled. Call it several times a second.
+    /// `is_replaceable` says whether to guard against a failover during a stall. If it is false, a stall between this
+    /// call and the next is ignored.
     pub fn heartbeat(&mut self, is_replaceable: bool, now: Now) {
         if self.has_stalled(now) {
             let end = now
@@ -141,8 +142,8 @@ impl Quiet {
         }
     }
 
-    /// When the pause on grants runs out, at which point the caller should call [`end`](Self::end). `None` if there is
-    /// no pause, or if its end depends on the replicas.
+    /// Returns the time at which the pause on grants runs out. The caller should call [`end`](Self::end) then. Returns
+    /// `None` if there is no pause, or if its end depends on the replicas.
     pub fn until(self) -> Option<MonotonicMillis> {
         self.until.filter(|_| !self.is_open_ended())
     }

@@ -24,8 +24,8 @@ pub struct Stats {
     pub renewals: u64,
     /// Renewals answered with 0 or -1.
     pub stale_renewals: u64,
-    /// Failed renewals and releases that named a token, unless the owner is known to have released that token. Such a
-    /// failure usually means that the owner lost its lock.
+    /// Failed renewals and releases that named a token, which usually means that the owner lost its lock.
+    /// `Engine::count_loss` leaves out those that it can attribute to the owner's own earlier release.
     pub lost_leases: u64,
     /// Locks granted to a waiter, for example after a release or an expiry.
     pub handovers: u64,

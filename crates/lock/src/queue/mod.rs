@@ -88,7 +88,7 @@ struct Queue {
     /// When the timer will check whether the lease has expired. This can be earlier than `deadline`, because a renewal
     /// does not postpone the check.
     recheck_after: Option<Deadline>,
-    /// The lock's key in `WaitTable::marked`, if an immediate recheck is scheduled.
+    /// The sequence number of this lock's entry in `WaitTable::marked`, if an immediate recheck is scheduled.
     mark: Option<u64>,
     sharers: RefCell<Option<Box<sharers::Note>>>,
 }

@@ -2,7 +2,7 @@
 //!
 //! Client libraries resend a command when its reply does not arrive. It must not take effect twice: a second release
 //! would release an outer hold, and a second acquire would retake a released lock. So the results of requests with a
-//! `REQID` are remembered for `KEPT_MS`, as are releases by token.
+//! `REQID` are remembered for `KEPT_MS`. A release with `TOKEN` is remembered too, if it ended the owner's last hold.
 //!
 //! Entries have a fixed size, because they store randomly seeded hashes (fingerprints) instead of names. To save space,
 //! the end of a hold is recorded in its acquire's entry where possible. A lookup finds a wrong entry only if hashes

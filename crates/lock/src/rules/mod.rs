@@ -226,7 +226,7 @@ pub enum Done {
     Yes = 1,
     /// Another owner holds the lock, or the token does not match.
     NotYours = 0,
-    /// Nobody holds the lock: it expired, or was never held.
+    /// Nobody holds the lock, for example because its lease expired.
     NoLock = -1,
 }
 
