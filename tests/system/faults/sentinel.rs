@@ -32,8 +32,8 @@ enum Fate {
     Replaced,
 }
 
-/// Fails over repeatedly. With no `settings`, unreplicated locks may be lost. With [`SAFE`], a lost lock must not be
-/// granted again before its lease ends.
+/// Fails over repeatedly while clients use locks. A failover can lose unreplicated locks. If `settings` is empty, the
+/// checker excuses that. With [`SAFE`], a lost lock must not be granted again before its lease ends.
 fn fail_over(class: &str, flavour: Flavour, fate: Fate, settings: &[(&str, &str)]) {
     let build = || {
         let server = Server::build(flavour);
@@ -81,8 +81,8 @@ fn fail_over(class: &str, flavour: Flavour, fate: Fate, settings: &[(&str, &str)
     assert!(says(&primary, "lock_waiters:0"), "somebody waits");
 }
 
-/// Whether `INFO lock` contains `line`. Uses a new connection, since Sentinel closes the one that [`Server::call`] uses
-/// when it changes the server's role.
+/// Whether `INFO lock` contains `line`. Opens a new connection instead of using [`Server::call`], because Sentinel
+/// closes a server's client connections when it changes the server's role.
 fn says(server: &Server, line: &str) -> bool {
     let info = server.raw().call("INFO lock");
     info.as_text().lines().any(|other| other == line)

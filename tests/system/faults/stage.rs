@@ -59,7 +59,7 @@ impl Stage {
         (0..LOCKS).for_each(|key| self.send_to(key, port));
     }
 
-    /// Runs `fault`, and records that it may have ended any hold.
+    /// Runs `fault`, and records its time span so that the checker excuses locks that were lost during it.
     pub(super) fn may_end_holds<R>(&self, fault: impl FnOnce() -> R) -> R {
         let from = self.clock.now();
         let result = fault();
@@ -112,8 +112,7 @@ impl Stage {
         self.ttl
     }
 
-    /// Waits until the clients have completed `self.pace` more requests, the usual gap between two faults, or the round
-    /// ends.
+    /// Waits for the usual gap between two faults, which is `self.pace` requests. Returns early if the round ends.
     pub(super) fn let_clients_work(&self) {
         self.wait_for_requests(self.pace);
     }

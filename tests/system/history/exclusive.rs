@@ -18,8 +18,8 @@ const LOCKS: [&str; 3] = ["k0", "k1", "k2"];
 struct Hold {
     token: i64,
     count: i64,
-    /// Whether the client definitely still holds the lock: the lease is long, its last release has not been sent, and
-    /// no other client has modified the key.
+    /// Whether the client definitely still holds the lock: the lease is long, the client has not sent its final
+    /// release, and no other client has modified the key.
     is_firm: bool,
 }
 
@@ -72,9 +72,10 @@ struct History<'a> {
     /// For each lock, the last step in which the control connection modified its key.
     touched: [usize; LOCKS.len()],
     highest: i64,
-    /// The tokens of all grants, by lock and by the step of the request.
+    /// The token of each grant that a client received, keyed by the lock and the step that sent the request.
     grants: BTreeMap<(usize, usize), i64>,
-    /// Observed queues: the lock, the step of the observation, and the send step of each waiter in order.
+    /// The results of `LOCK.QUEUE`. Each entry has the lock, the step that read the queue, and the steps that sent the
+    /// waiting requests, in queue order.
     queues: Vec<(usize, usize, Vec<usize>)>,
 }
 
@@ -112,7 +113,8 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Performs one random action. Returns false if there was nothing to do.
+    /// Performs one random action. Returns false if it inspected the holder of a free lock, or if it needed an idle
+    /// client and there was none.
     fn act(&mut self) -> bool {
         self.read_replies();
         self.step += 1;
@@ -309,9 +311,11 @@ impl<'a> History<'a> {
         self.control.pipeline(commands).pop().unwrap()
     }
 
-    /// In one pipeline: deletes a lock, makes the module grant it to the first waiter, and runs `command` with `{id}`
-    /// replaced by a client's id. Prefers a client with a pending request for the lock. Returns that client's index and
-    /// the reply to `command`.
+    /// Races `command` against the hand-over of `lock`. One pipeline deletes the lock, sends a dummy renewal that makes
+    /// the module grant it to the first waiter, and runs `command`.
+    ///
+    /// `{id}` in `command` is replaced by the id of a random client, preferably one with a pending request for the
+    /// lock. Returns that client's index and the reply to `command`.
     fn pass_on_and(&mut self, lock: usize, command: &str) -> (usize, Reply) {
         let waits = |index: &usize| {
             self.clients[*index]

@@ -44,7 +44,7 @@ const ROUND: usize = 2_000;
 /// The default number of requests per server.
 const OPERATIONS: usize = 5_000;
 
-/// The probability, in percent, that the test waits for all pending grants after a batch of actions.
+/// The probability, in percent, that the test lets the server settle (`Run::rest`) after a batch of actions.
 const QUIET: usize = 25;
 
 /// A request without a reply so far.
@@ -84,11 +84,11 @@ struct Run<'a> {
     clients: Vec<Client>,
     visitors: Visitors,
     history: History,
-    /// For each time mark (see `mark`), the time at which its reply arrived.
+    /// When the reply arrived for each `PUBLISH` that marks a time in the replication stream. See `Run::mark`.
     marked: Vec<Instant>,
     /// For each client id, the index in `history.ops` of its last request.
     last_of: HashMap<i64, usize>,
-    /// The tokens that clients have received in replies.
+    /// The tokens that `clients` have received in replies. Those received by `visitors` are not included.
     told: HashSet<i64>,
     /// Owners that may hold a lock without having received its token: those that disconnected before a reply, and all
     /// [`Visitors`].
@@ -366,8 +366,8 @@ impl<'a> Run<'a> {
         self.note_stay(&pending);
     }
 
-    /// Records how long a blocking acquire had certainly not timed out, for the check of the queue order. Sets
-    /// `Op::stayed` to the last time mark (see `mark`) that completed before the request's earliest possible timeout.
+    /// Records until when a blocking acquire had certainly not timed out, which the checker needs to verify the queue
+    /// order. Sets `Op::stayed` to the last time mark (see `Run::mark`) before the earliest possible timeout.
     fn note_stay(&mut self, pending: &Pending) {
         let op = &mut self.history.ops[pending.op];
         let Kind::Acquire {
@@ -387,7 +387,8 @@ impl<'a> Run<'a> {
         op.stayed = before.checked_sub(1);
     }
 
-    /// Performs a few random actions, and then publishes a time mark. Returns false if no action was possible.
+    /// Performs a few random actions, and then marks the current time in the replication stream. Returns false if each
+    /// chosen action needed an idle client and there was none.
     fn act(&mut self) -> bool {
         self.read_replies();
         let mut has_acted = false;
@@ -519,7 +520,8 @@ impl<'a> Run<'a> {
         self.control(&[(op, Self::command("", &[key], Kind::Delete))]);
     }
 
-    /// Unblocks or kills a client, sometimes in the same pipeline that grants it a lock.
+    /// Kills a random client if `form` is `KILL`, and otherwise sends `CLIENT UNBLOCK` with `form` as its option.
+    /// Sometimes the same pipeline first frees a lock that the client wants, so that the command races with the grant.
     fn send_away(&mut self, form: &'static str) {
         let waits = |index: &usize| {
             let pending = self.clients[*index].pending.as_ref();
@@ -621,8 +623,9 @@ impl<'a> Run<'a> {
         (op, Self::command(owner, &[key], Kind::Release))
     }
 
-    /// Waits until the server has settled: every waiter that can get its lock has got it, and grants that reached no
-    /// client are undone. If `is_long` is true, also waits for short leases to expire.
+    /// Waits until the server has settled: every waiter that can get its lock has got it, and every holder has either
+    /// received its token or is in `self.unsure`. If `is_long` is true, also waits for short leases to expire, except
+    /// those of [`Visitors`].
     fn rest(&mut self, is_long: bool) {
         wait_until("everybody to be granted who can be", || {
             self.read_replies();
@@ -672,7 +675,7 @@ impl<'a> Run<'a> {
         self.read_stream();
     }
 
-    /// Sends `operations` requests, and checks the resulting history.
+    /// Sends at least `operations` requests, and checks the resulting history.
     fn run(mut self, operations: usize) -> Counts {
         while self.history.ops.len() < operations {
             wait_until("a client that can do something", || self.act());

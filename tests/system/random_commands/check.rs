@@ -96,7 +96,7 @@ fn parts(reply: &Reply) -> Box<dyn Iterator<Item = &Reply> + '_> {
     }
 }
 
-/// Whether the reply has a valid shape for the lock command `name`. Other commands always pass.
+/// Whether the reply has a valid shape for the command `name`. Commands that are not listed here always pass.
 fn fits(name: &[u8], reply: &Reply) -> bool {
     let is_verdict = |reply: &Reply| matches!(reply, Reply::Int(-1..=1));
     let is_positive = |reply: &Reply| matches!(reply, Reply::Int(number) if *number > 0);
@@ -156,9 +156,9 @@ fn what_no_server_should_answer_is_found() {
     ));
     assert!(is_wrong(&release, Reply::Null, Protocol::Resp2));
     assert!(is_wrong(&release, Reply::NilBulk, Protocol::Resp3));
-    // `is_wrong` asserts that the direct reply is rejected, and returns whether it is also rejected inside the reply to
-    // `EXEC`. The next two replies are wrong only for their particular command, which the checker does not know inside
-    // `EXEC`, so the result is false.
+    // The next two replies are invalid only for their particular command. `check` does not know which command produced
+    // an element of an `EXEC` reply, so it accepts them there, and `is_wrong` returns false. `is_wrong` still asserts
+    // that they are rejected as direct replies.
     assert!(!is_wrong(&release, Reply::Int(2), Protocol::Any));
     assert!(!is_wrong(
         &"LOCK.ACQUIRE k o 5".to_words(),

@@ -9,7 +9,6 @@ use testkit::{Raw, Reply, Server, Words};
 /// The number of a connection's most recent commands that a failure message shows.
 const SHOWN: usize = 40;
 
-/// A client of the fuzzer.
 pub(super) struct Client {
     raw: Raw,
     pub(super) id: i64,

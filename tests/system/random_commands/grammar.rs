@@ -2,7 +2,8 @@
 //!
 //! Words that start with `$` are placeholders: see [`Grammar::expand`].
 //!
-//! `MODULE UNLOAD` is excluded, because the server itself crashes if a client has a module command in its pipeline.
+//! `MODULE UNLOAD` is never generated. It can crash the server itself if a client still has one of the module's
+//! commands in its pipeline.
 
 use testkit::random::Random;
 use testkit::{Flavour, Words, unix_millis};
@@ -13,7 +14,7 @@ pub(super) const DATABASES: usize = 3;
 /// The keys. There are only a few, to cause contention.
 pub(super) const KEYS: [&[u8]; 6] = [b"k0", b"k1", b"k2", b"{k}3", b"\0\xff\r\n%s", b""];
 
-/// The owners that commands name.
+/// The usual values of the `$owner` placeholder.
 const OWNERS: [&[u8]; 6] = [b"o0", b"o1", b"o2", b"o3", b"\0\xff%n", b"*"];
 
 /// Templates for lock commands.
@@ -92,7 +93,7 @@ const OPTIONS: [&str; 12] = [
     "$garbage",
 ];
 
-/// Templates for native commands that can affect a lock's key.
+/// Templates for native commands, most of which read or modify a lock's key.
 const KEY_COMMANDS: [&str; 111] = [
     "SET $key $value",
     "SET $key $value PX $ttl",
@@ -414,7 +415,7 @@ impl Grammar {
         commands
     }
 
-    /// Generates two random commands between `CONFIG SET maxmemory 1` and its reset, to cause `OOM` errors or eviction.
+    /// Generates two random commands between setting `maxmemory` to 1 and back to 0, to cause `OOM` errors or eviction.
     fn out_of_memory(&mut self, random: &mut Random) -> [Command; 4] {
         let set = |value: &[u8]| Command::of(&[b"CONFIG", b"SET", b"maxmemory", value]);
         [
@@ -461,7 +462,8 @@ impl Grammar {
         if template == "MULTI" && is_redis && self.pauses {
             return true;
         }
-        // The next two bugs need a blocked client. A command that is nested in another, such as `EVAL`, never blocks.
+        // The server bugs with pops and flushes below occur only if the command blocks. A command that is nested in
+        // another, such as `EVAL`, never blocks.
         let may_block = self.depth == 0;
         // Redis 7.2.11 and 8.0.2 and Valkey 8.1.1 lose the timeout of a blocking pop that was postponed by
         // `CLIENT PAUSE`, so the pop waits forever.

@@ -4,9 +4,10 @@
 //! lock's key. The fuzzer checks that:
 //!
 //! - The server does not crash, and the module does not panic.
-//! - Every command gets one reply that is valid in its connection's protocol. Errors have known codes, and replies to
-//!   lock commands have the expected shape.
-//! - After all connections close, no waiters or watches remain, and each lock can be acquired once its key is deleted.
+//! - Every command gets a reply unless its connection closes. The reply is valid in the connection's protocol, errors
+//!   have known codes, and replies to the main lock commands have the expected shape.
+//! - After the clients disconnect, no waiters or `WATCHDOG` renewals remain, and each lock can be acquired once its key
+//!   is deleted.
 //! - The counters in `INFO lock` are consistent, and the module can be unloaded at the end.
 //!
 //! Environment variables:
@@ -16,7 +17,7 @@
 //! - `REDIS_LOCK_OPERATIONS`: the number of commands per server.
 //! - `REDIS_LOCK_RESULTS`: a file to which each test appends a line of results.
 //!
-//! `make fuzz` is a long run.
+//! `make fuzz` includes a long run of this fuzzer.
 
 mod check;
 mod client;

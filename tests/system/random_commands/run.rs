@@ -41,7 +41,7 @@ const SETTINGS: [(&str, &str); 13] = [
     ("quorum.retry-delay", "1"),
 ];
 
-/// Prints the seed of a round if it is dropped during a panic.
+/// A guard that prints the round's seed if the round panics.
 struct ShownOnPanic(u64);
 
 impl Drop for ShownOnPanic {
@@ -194,7 +194,7 @@ impl<'s> Run<'s> {
         assert_eq!(server.call("DEBUG SET-ACTIVE-EXPIRE 1"), "OK");
     }
 
-    /// Closes all connections, and checks that no waiters or watches remain and that locks still work.
+    /// Disconnects the clients, and checks that no waiters or `WATCHDOG` renewals remain and that locks still work.
     fn rest(&mut self) {
         let server = self.server;
         for client in self.clients.drain(..) {
@@ -264,7 +264,7 @@ fn assert_consistent(server: &Server) {
     assert!(stats.calls - stats.failed <= answered, "{stats:?} {info:?}");
 }
 
-/// `DUMP` payloads of every lock layout and of other values. The last one is truncated.
+/// Creates `DUMP` payloads of several kinds of lock and of other values. The last payload is truncated.
 fn dumps(server: &Server) -> Vec<Vec<u8>> {
     let keys = [
         ("exclusive", "LOCK.ACQUIRE exclusive o0 9000000 REQID r"),
@@ -324,7 +324,7 @@ on_every_server! {
             sent += run.round(seed.wrapping_add(rounds as u64));
             rounds += 1;
         }
-        // Check that the run covered every command and the main outcomes.
+        // Check that the run sent every command in `LOCK.HELP` except `LOCK.DEBUG`, and reached the main outcomes.
         for line in server.call("LOCK.HELP").items() {
             let name = line.as_text().split([' ', ':']).next().expect("a name");
             let is_sent = run.sent.contains_key(name) || name == "LOCK.DEBUG";

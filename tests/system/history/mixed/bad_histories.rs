@@ -78,8 +78,8 @@ impl Script {
         op
     }
 
-    /// Records that `owner` releases lock 0, and that the lock is granted to the queued request `next`, whose client
-    /// gets no reply for it. Returns the new token.
+    /// Records that `owner` releases lock 0, and that the lock is handed over to the `QUEUE` request `next`. Returns
+    /// the new token, which the client of `next` has not fetched yet.
     fn pass_to(&mut self, owner: &str, next: usize) -> i64 {
         let token = self.mint();
         self.release_and(owner, &[0], |script| {

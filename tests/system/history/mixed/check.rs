@@ -7,12 +7,12 @@
 //!   could not be delivered.
 //! - **Time** is not in the stream, but a grant's deadline minus the requested `ttl` gives the server's time to the
 //!   millisecond. Between grants, the send times of requests and the time marks give bounds.
-//! - **Grants** are matched to requests by token. A grant that no client received must belong to a request that was
-//!   killed, disconnected or unblocked.
-//! - **Arrival order** is the order of the messages published before the requests.
-//! - **A request is known to be waiting** from its arrival until it is granted or unblocked, or until the last mark
-//!   before its timeout. A disconnected request counts only if it was seen in a queue, since it may have been refused.
-//!   No request may be granted while an earlier one waits for one of the same locks.
+//! - **Grants** are matched to requests by token. A grant that no client received must belong to a request that has a
+//!   `REQID`, or whose client was killed, disconnected or unblocked.
+//! - **Arrival order** is the order, in the stream, of the `PUBLISH` commands that precede the requests.
+//! - **A request is known to be waiting** from its arrival until it is granted or unblocked, or until the last time
+//!   mark before its timeout or disconnect. If its reply was lost, it may have been refused, so it counts only if it
+//!   was seen in a queue. No request may be granted while an earlier one waits for one of the same locks.
 //!
 //! [`requests`] covers retried requests.
 //!
@@ -44,7 +44,8 @@ pub(super) enum Rule {
     Untold,
     /// A client received a grant that is not in the replication stream.
     Unfounded,
-    /// A grant went to two requests, or a request got two.
+    /// One grant went to two requests, an owner got a second share of a lock, or a duplicate was treated as a new
+    /// request.
     Twice,
     /// A lease is longer or shorter than requested.
     Lease,
@@ -83,13 +84,13 @@ pub(super) struct Counts {
     pub(super) shared: usize,
     /// Those grants in `waited` that went to multi-key requests.
     pub(super) several: usize,
-    /// Grants that followed the expiry of the previous holder's lease.
+    /// An estimate of how many grants followed the expiry of the previous holder's lease.
     pub(super) expired: usize,
-    /// Grants whose reply did not reach the client.
+    /// Grants without a `REQID` whose reply did not reach the client.
     pub(super) untold: usize,
     /// How often the checker compared the arrival order of a granted request with that of another waiter.
     pub(super) compared: usize,
-    /// Blocking acquires that ended without a grant.
+    /// Blocking acquires that the checker did not match to a grant.
     pub(super) left: usize,
     /// Those grants in `waited` that went to requests with a `REQID`, most of which use `QUEUE`.
     pub(super) kept: usize,
@@ -177,9 +178,8 @@ struct Grant {
     told: Vec<usize>,
     /// The requests that are assumed to have got this grant without receiving the reply.
     untold: Vec<usize>,
-    /// The candidates for `untold`, if several requests lost their replies and the history does not show which of them
-    /// got this grant. `untold` is then only a guess, so checks must not assume that a particular candidate was
-    /// granted.
+    /// All requests that may belong in `untold`. Filled only if several requests lost their replies and the history
+    /// does not show which of them got this grant. `untold` is then a guess, which checks must not rely on.
     maybe: Vec<usize>,
 }
 
@@ -215,7 +215,7 @@ struct Checker<'h> {
     perhaps_granted: BTreeMap<usize, usize>,
     /// For each request id, the operations that use it, as `(arrival event index, operation index)` in arrival order.
     copies: BTreeMap<usize, Vec<(usize, usize)>>,
-    /// For each request id, the acquire attempts that can create or keep a place in the queue.
+    /// For each request id, its acquire attempts, except for retries that only fetched the token of an earlier grant.
     questions: BTreeMap<usize, Vec<Question>>,
     /// For each acquire attempt that put a request in a queue, the index of the event until which the request
     /// definitely stayed queued.
@@ -481,9 +481,9 @@ impl<'h> Checker<'h> {
                 }
                 let holders = || grant.told.iter().chain(&untold);
                 let is_reentrant = |op: &usize| ops[*op].mode() == Some(Mode::Reentrant);
-                // Whether one of the requests matched so far could have created the grant. If none could, the request
-                // that we pick next must be able to. Reentrant requests count too, since `LOCK.RACQUIRE` of a free lock
-                // creates a grant.
+                // Whether one of the requests matched so far could have created the grant. If not, the next match must
+                // be a request that could. Reentrant requests count too, since `LOCK.RACQUIRE` of a free lock creates a
+                // grant.
                 let has_first = holders().any(|op| is_for_all(op) && came_before(op));
                 let other = holders().find(|op| !is_reentrant(op)).copied();
                 // A non-reentrant request cannot join an existing grant. So it must have arrived before all other
@@ -763,9 +763,8 @@ impl<'h> Checker<'h> {
                 && is_meant
                 && op.is_about(hold.token);
             let by_hand = op.kind == Kind::Delete;
-            // A release ends at most one hold per lock, so normally it cannot explain this hold if it was already
-            // matched to an earlier one. The exception is an earlier hold that may have ended by itself, for example by
-            // expiring. The release may then really have ended this hold.
+            // Whether `op` can still explain the end of this hold. A release ends at most one hold per lock. If it was
+            // already matched to another hold, reuse it only if that hold may have ended by itself, as by expiry.
             let is_new = by_hand || running.did.get(&key).is_none_or(|excused| *excused);
             if op.keys.contains(&key) && is_new && (by_owner || by_hand) {
                 running.did.insert(key, is_excused);
@@ -877,7 +876,7 @@ impl<'h> Checker<'h> {
         Ok(())
     }
 
-    /// Checks a change of the hold count by a re-entry or an inner release.
+    /// Checks a change of the hold count, caused by a re-entry or by a release that leaves the lock held.
     fn more_or_less(
         &self,
         at: usize,
@@ -913,7 +912,7 @@ impl<'h> Checker<'h> {
         }
     }
 
-    /// Checks that a new deadline is explained by a renewal or a retry.
+    /// Checks that a new deadline is explained by a renewal, a retry, or an undelivered reply to a `QUEUE` request.
     fn renewed(
         &self,
         at: usize,
@@ -1000,7 +999,8 @@ impl<'h> Checker<'h> {
         Ok(())
     }
 
-    /// Checks that an owner that got `DEADLOCK` holds a lock, or has requests on another connection.
+    /// Checks that a `DEADLOCK` reply to `op` is plausible. To be part of a cycle, the owner must hold a lock or also
+    /// send acquires on another connection.
     fn check_deadlock(&self, op: usize, holds: &[Vec<Hold>; KEYS.len()]) -> Checked {
         let asked = &self.ops()[op];
         if asked.outcome != Outcome::Error("DEADLOCK".to_owned()) {

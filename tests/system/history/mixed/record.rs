@@ -1,12 +1,12 @@
 //! The history of a run: the server's replication stream and each client's replies.
 //!
 //! The stream gives a total order of events. A grant appears as a `SET` or `ZADD` with its token and deadline. The end
-//! of a hold appears as a `DEL`, a `ZREM`, or a `SET` with a lower hold count.
+//! of a hold appears as a `DEL`, `UNLINK` or `ZREM`, or as a `SET` with a lower hold count or the next holder's token.
 //!
-//! To locate a request in the stream, the client pipelines a `PUBLISH` with the request's number before it. The server
-//! replicates the `PUBLISH`, and runs both with nothing in between. A non-blocking request is followed by a second
-//! `PUBLISH`, which delimits its writes. *Marks* are published on a separate connection to relate the stream to the
-//! clock.
+//! To locate a request in the stream, the client sends a `PUBLISH` with the request's number directly before it, in the
+//! same pipeline. The server runs the two commands back to back, and replicates the `PUBLISH`. A non-blocking request
+//! is followed by a second `PUBLISH`, which shows where its writes end. Further messages, the *time marks*, are
+//! published on a separate connection to relate the stream to the clock.
 //!
 //! Each retry is recorded separately, under the same request id. That id also appears in the stream with the grant.
 
@@ -106,7 +106,7 @@ impl Outcome {
 /// An operation sent to the server.
 #[derive(Clone, Debug)]
 pub(super) struct Op {
-    /// The connection's `CLIENT ID`.
+    /// The connection's `CLIENT ID`, or 0 for the test's control connection.
     pub(super) client: i64,
     pub(super) owner: String,
     pub(super) keys: Vec<usize>,
@@ -117,13 +117,14 @@ pub(super) struct Op {
     pub(super) ends: Option<Named>,
     /// The time just before sending, in Unix milliseconds.
     pub(super) sent: i64,
-    /// An upper bound of the round trip, in milliseconds.
+    /// An upper bound of the round trip, in milliseconds. It stays 0 without a reply, and on the control connection.
     pub(super) took: i64,
     pub(super) outcome: Outcome,
     /// The index of the last time mark (see [`MARK`]) at which this blocking request had certainly neither timed out
     /// nor lost its connection.
     pub(super) stayed: Option<usize>,
-    /// The operation that unblocked or killed this request, and its form: `ERROR`, `TIMEOUT` or `KILL`.
+    /// Set if the test unblocked or killed the client during this request. Contains the index of the operation that did
+    /// so, and how: `ERROR` or `TIMEOUT` for `CLIENT UNBLOCK`, or `KILL`. Not set for pooled connections.
     pub(super) sent_away: Option<(usize, &'static str)>,
     /// Whether `LOCK.QUEUE` ever listed this request.
     pub(super) was_seen: bool,
@@ -208,7 +209,7 @@ pub(super) struct Event {
     pub(super) what: What,
 }
 
-/// The queue of each lock, read in the same transaction as a time mark.
+/// The queue of each lock, read in the same transaction that published the time mark `mark` (see [`MARK`]).
 #[derive(Clone, Debug)]
 pub(super) struct Snapshot {
     pub(super) mark: usize,
@@ -223,7 +224,7 @@ pub(super) struct History {
     pub(super) ops: Vec<Op>,
     pub(super) events: Vec<Event>,
     pub(super) snapshots: Vec<Snapshot>,
-    /// For each mark, the times just before sending and after the reply, in Unix milliseconds.
+    /// For each time mark (see [`MARK`]), the Unix milliseconds just before it was sent and just after its reply.
     pub(super) marks: Vec<(i64, i64)>,
     /// How many milliseconds the server's clock can be ahead of the test's. See
     /// [`Flavour::clock_ahead_ms`](testkit::Flavour::clock_ahead_ms).

@@ -21,7 +21,8 @@ const LINES: usize = 4;
 /// The `NOTIFY` channel, on which the server announces grants to queued requests.
 const CHANNEL: &str = "history.grants";
 
-/// The long `QUEUE` time, in milliseconds. A client that uses it does not abandon its request before the run ends.
+/// The longest `QUEUE` time that clients use, in milliseconds. Such requests are not silently abandoned during the run,
+/// since they would hold up the queue for too long.
 const KEEP: i64 = 1_000;
 
 /// The longest time for which the test holds back a duplicate request. The server remembers finished requests for
@@ -85,7 +86,7 @@ pub(super) struct Visitors {
     all: Vec<Visitor>,
     /// Duplicates that are held back to be sent late.
     late: Vec<(Instant, Letter)>,
-    /// For each owner, the index in the history of an operation that belongs to its latest request id.
+    /// Maps each owner to an operation that carries its latest `REQID`, as an index into `History::ops`.
     last_of: HashMap<String, usize>,
     /// A number that makes this run's owner names unique.
     run: i64,
@@ -304,8 +305,8 @@ impl Run<'_> {
         if self.history.ops[*last].request <= Some(letter.request) {
             *last = op;
         }
-        // `rest` normally waits until the server has undone every grant whose token no client received. A pooled client
-        // can validly hold a lock before it has fetched the token, so exempt its owner from that wait.
+        // `Run::rest` waits for the server to undo grants whose token was never delivered, except for the owners in
+        // `unsure`. Add this owner, since a `QUEUE` request can validly hold a lock before it fetches the token.
         self.unsure.insert(owner.clone());
         let command = format!(
             "{} {}",
@@ -391,7 +392,8 @@ impl Run<'_> {
         }
     }
 
-    /// Updates the client that sent `op` from the reply, unless that client has moved on to another request.
+    /// Handles the reply to operation `op`: stores the granted token in the sender's current request (`Visitor::wish`),
+    /// or clears that request if it has ended. Ignores replies to the sender's earlier requests.
     fn visitor_told(&mut self, op: usize) {
         let asked = &self.history.ops[op];
         let is_present = |visitor: &Visitor| {

@@ -7,14 +7,14 @@
 //!   may be granted before then.
 //! - It is **definitely gone** after the latest possible end of `keep`. The request must not be granted after that.
 //!
-//! A request ends when its hold is released or it is withdrawn. For some time afterwards, duplicates must get `ENDED`
-//! and no grant.
+//! A request ends when its lock is released, or when it is withdrawn with `QUEUE 0`. For some time afterwards, its
+//! duplicates must get `ENDED` and no grant.
 
 use super::{Checked, Checker, Grant, Hold, Rule, Running};
 use crate::history::mixed::record::{KEYS, Kind, Named, Op, Outcome, What};
 use std::collections::BTreeMap;
 
-/// How long the server remembers a finished request in order to recognise its duplicates, in milliseconds.
+/// For how many milliseconds after a request has ended the checker expects the server to recognise its duplicates.
 const REMEMBERED: i64 = 30_000;
 
 /// The tolerance in milliseconds for comparing short durations on the server's monotonic clock and on the wall clock.
@@ -128,8 +128,8 @@ impl Checker<'_> {
         matches!(self.ops()[op].kind, Kind::Acquire { keep: Some(_), .. })
     }
 
-    /// Considers the queue entry that `request` has at event `at`. Returns the earliest attempt that can have created
-    /// the entry, and the index of the event by which the entry has definitely expired.
+    /// Returns the earliest attempt that can have created the queue entry of `request` as of event `at`. Also returns
+    /// the index of the event by which that entry has definitely expired.
     fn first_question(&self, request: usize, at: usize) -> Option<(usize, usize)> {
         let is_before = |grant: &&Grant| grant.request == Some(request) && grant.at < at;
         let granted = self.grants.values().filter(is_before).map(|grant| grant.at);
@@ -152,7 +152,7 @@ impl Checker<'_> {
     }
 
     /// For a request `op` that is seen in a queue at event `at`, returns the earliest and the latest event at which it
-    /// can have joined that queue. Returns `None` if it had not arrived yet.
+    /// can have joined that queue. Returns `None` if the stream shows no matching arrival.
     pub(super) fn arrival(&self, op: usize, at: usize) -> Option<(usize, usize)> {
         let began = self.began[op];
         let Some(request) = self.ops()[op].request else {
@@ -172,8 +172,8 @@ impl Checker<'_> {
         Some((self.began[first]?, last.began))
     }
 
-    /// Whether the request or release `of` ended less than `REMEMBERED` ms before event `at`, so the server must still
-    /// remember it. `ends` gives the event at which each one ended.
+    /// Whether `of`, which identifies an acquire or a release, definitely ended less than `REMEMBERED` ms before event
+    /// `at`. `ends` maps such identifiers to the event at which they ended.
     pub(super) fn is_remembered<K: Ord>(
         &self,
         ends: &BTreeMap<K, usize>,
@@ -184,7 +184,7 @@ impl Checker<'_> {
             .is_some_and(|end| self.high[at] - self.low[*end] < REMEMBERED)
     }
 
-    /// Whether a request ended within the last `REMEMBERED` ms, so the server must still reject its duplicates.
+    /// Whether a request ended within the last `REMEMBERED` ms. If so, its duplicates are expected to get `ENDED`.
     fn is_over(&self, op: &Op, at: usize) -> bool {
         op.request
             .is_some_and(|request| self.is_remembered(&self.over, &request, at))
@@ -267,7 +267,8 @@ impl Checker<'_> {
         earlier.any(|(_, copy)| copy.kind == Kind::Release || is_last(copy))
     }
 
-    /// Whether the server may undo a grant because its blocked client had disconnected.
+    /// Whether `grant` has a `REQID`, and one of its attempts without `QUEUE` lost its connection. The server may undo
+    /// such a grant as undelivered.
     pub(super) fn may_be_returned(&self, grant: &Grant) -> bool {
         let is_gone = |copy: &Op| {
             copy.outcome == Outcome::Gone && matches!(copy.kind, Kind::Acquire { keep: None, .. })
@@ -295,9 +296,8 @@ impl Checker<'_> {
             })
     }
 
-    /// Whether an attempt that arrived before event `before` got `token` in its reply. The caller uses this to
-    /// recognise the first retry that fetches the token of a `QUEUE` request, since only that retry may shorten the
-    /// lease.
+    /// Whether an attempt that arrived before event `before` got `token` in its reply. Once a `QUEUE` request has
+    /// received its token, further retries must not shorten the lease.
     fn was_told(&self, token: i64, before: usize) -> bool {
         let mut told = self.grants[&token].told.iter();
         told.any(|op| self.began[*op] < Some(before))
