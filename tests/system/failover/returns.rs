@@ -261,7 +261,7 @@ on_every_server! {
     /// While both replicas are disconnected, other clients send sync requests that are refused, and take backups with
     /// `redis-cli --rdb`. When the replicas return, the primary must grant locks again without a long pause. If the
     /// module counted those clients as replicas that return from another primary, it would suspect a failover and
-    /// pause. The `costs` module covers the other harmless events.
+    /// pause. The `costs` module tests other routine events.
     fn refused_requests_and_backups_cost_no_pause(flavour) needs(replicaof, plaintext) {
         let servers = Servers::<2>::start(|| build(flavour, LONG));
         servers.cut();

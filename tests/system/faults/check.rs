@@ -16,7 +16,8 @@
 //! - **`WATCHDOG`**: a hold lasts for as long as its connection is seen to be open.
 //! - **Leases** never exceed `lock.max-ttl`. Once a holder knows of its grant, the lease must not exceed the longest
 //!   ttl that it requested either, unless a failover may have lost its writes or the grant may be from another server.
-//! - **Guarded [counters]** must equal the number of increments that were made through `LOCK.GUARD`.
+//! - **Guarded [counters]** must match the number of increments made through `LOCK.GUARD`. An increment may be missing
+//!   if it got no reply, or if a failover may have lost it.
 
 mod counters;
 
@@ -102,10 +103,9 @@ struct Hold {
 
 /// The faults and clock jumps that can end a hold early.
 struct Limits {
-    /// The faults of each lock, for `next_break`. The key `None` has the faults that affect all locks. Each list has
-    /// one `(end, start)` pair per fault, sorted by `end`. `start` is the minimum start time over that fault and all
-    /// later entries, so one binary search finds the earliest start among the faults that have not ended by a given
-    /// time.
+    /// The faults of each lock. The key `None` has the faults that affect all locks. Each list has one `(end, start)`
+    /// pair per fault, sorted by `end`. `start` is the earliest start time of that fault and all that follow it in the
+    /// list, so `next_break` can use a binary search.
     breaks: HashMap<Option<usize>, Vec<(u64, u64)>>,
     /// Forward clock jumps, in chronological order.
     leaps: Vec<Leap>,

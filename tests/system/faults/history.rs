@@ -1,6 +1,6 @@
 //! The recorded history of a run: each request with its reply and timing.
 //!
-//! All times are nanoseconds on one monotonic clock. The server executes a request at some point between its send time
+//! Timestamps are nanoseconds on one monotonic clock. The server executes a request at some point between its send time
 //! and the time at which its reply was read.
 
 use std::time::Instant;

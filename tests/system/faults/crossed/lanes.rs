@@ -1,5 +1,5 @@
-//! Defines the *lanes* of the test. A lane is a group of clients that compete for their own lock. There is one lane for
-//! each combination of a kind of lock ([`Style`]) and a way to keep its lease ([`Upkeep`]).
+//! Defines the *lanes* of the test. A lane is a group of clients that compete for one lock, which no other lane uses.
+//! There is one lane for each combination of a kind of lock ([`Style`]) and a way to keep its lease ([`Upkeep`]).
 
 use crate::faults::history::Mode;
 

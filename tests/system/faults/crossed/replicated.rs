@@ -151,9 +151,9 @@ impl Replicated {
             self.shard.restart_primary(stage, random);
         }
         self.wait_until_writable();
-        // The attempt is useful only if the lost grants, made shortly before `began`, have not expired yet. Without a
-        // restart, also require this of the locks whose release was lost, which the new primary still has. Those are
-        // older, so measure from the earlier time `replicated`.
+        // The test can detect a second holder only while the old leases are running. The lost grants date from about
+        // `began`. The new primary also has stale locks whose release was lost, which date from about `replicated`.
+        // Unless the new primary was restarted, require that these older leases are still running too.
         let is_in_time = stage.leases_still_run(if restarts { began } else { replicated });
         self.shard.0.push(crashed.start());
         self.rejoin();
@@ -195,8 +195,8 @@ impl Replicated {
         let replicated = self.shard.replicate(stage);
         let (old, old_port) = (self.shard.primary(), self.port());
         self.proxy(old).cut_off_from_all_but(&[]);
-        // Wait until the old primary refuses writes before promoting a replica. This imitates Sentinel, which does not
-        // fail over any sooner if it has the documented timeout.
+        // Wait until the old primary refuses writes before promoting a replica. Sentinel would wait at least that long
+        // with the timeout that `docs/failures.md` recommends.
         eventually("the primary to refuse writes", || good_replicas(old) == 0);
         stage.may_lose_writes_since(replicated);
         self.shard.0.rotate_left(1);
