@@ -14,8 +14,8 @@ fn with_worker(flavour: Flavour) -> (Server, i64) {
     (server, token)
 }
 
-/// Waits until the server has finished any earlier `WORK.BLUNT` call, by running another one. That command blocks its
-/// client, and writes only when the server processes the unblocking.
+/// Waits until the server has finished any earlier `WORK.BLUNT` call, by running another one. `WORK.BLUNT` is a test
+/// module's command that blocks its client, and writes only when the client is unblocked.
 fn settle(server: &Server) {
     server.call("WORK.BLUNT {lock}settled");
 }

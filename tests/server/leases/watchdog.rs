@@ -79,7 +79,7 @@ const WAYS: [(&str, &str); 7] = [
 /// Closes a connection, given the server, the connection and its client id.
 type Goodbye = fn(&Server, Raw, i64);
 
-/// The ways to close a connection. Each name is also the key of that case's lock.
+/// Several ways to close a connection. Each has a name, which the test also uses as the key of its lock.
 const GOODBYES: [(&str, Goodbye); 6] = [
     ("close", |_, client, _| client.close()),
     ("quit", |_, mut client, _| {
@@ -799,8 +799,8 @@ on_every_server! {
         }
     }
 
-    /// Watchdog renewals do not survive a restart or a failover. The client still holds the lock, and can resume them
-    /// with `LOCK.RENEW ... WATCHDOG`.
+    /// After a restart or a failover, the watchdog no longer renews a lock. The client still holds the lock, and can
+    /// start the watchdog again with `LOCK.RENEW ... WATCHDOG`.
     fn a_server_that_starts_or_is_promoted_knows_no_watch(flavour) {
         let server = Server::start(flavour);
         let mut holder = server.raw();

@@ -11,7 +11,8 @@ use testkit::quorum_locking::{ask, wait_free};
 use testkit::waiters::LONG;
 use testkit::{Flavour, Quorum, Raw, Reply, Server, ToWords, Words, on_every_server, wait_until};
 
-/// ACL rules that allow all lock commands: `+@lock`, or each command by name if the server lacks module categories.
+/// ACL rules that allow the lock commands: `+@lock`, or each of the `COMMANDS` by name if the server lacks that
+/// category.
 fn may_lock(flavour: Flavour) -> String {
     if flavour.has_lock_category() {
         return "+@lock".to_owned();
@@ -49,8 +50,8 @@ fn others(server: &Server) -> Vec<Words> {
     commands
 }
 
-/// Every module command that takes a key, applied to `key`. Multi-key commands are also applied to `key` together with
-/// the user's own `lock:1`.
+/// Builds a call on `key` for each of the `COMMANDS` that takes a key. Multi-key commands also get calls that name both
+/// `key` and the user's own `lock:1`.
 fn on_key(key: &str) -> Vec<Words> {
     let mut commands = Vec::new();
     for command in COMMANDS {

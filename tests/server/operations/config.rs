@@ -82,7 +82,8 @@ fn packaged(path: &str) -> String {
     fs::read_to_string(folder.join(path)).unwrap()
 }
 
-/// The module to upgrade from and roll back to: the one built by `make test-upgrade`, or else the current one.
+/// The module to upgrade from and roll back to. `make test-upgrade` selects an earlier release; the default is the
+/// current build.
 fn version_before() -> PathBuf {
     env::var_os("REDIS_LOCK_MODULE_BEFORE").map_or_else(module_path, PathBuf::from)
 }
