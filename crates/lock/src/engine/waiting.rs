@@ -77,7 +77,8 @@ impl<C: Client> Engine<C> {
         is_over
     }
 
-    /// Queues a request that cannot be granted now. For a `QUEUE` retry, refreshes or withdraws its existing place.
+    /// Queues a request that cannot be granted now. A retried `QUEUE` request refreshes its existing queue entry
+    /// instead, and `QUEUE 0` removes that entry.
     pub(super) fn wait(
         &mut self,
         keys: &mut impl Keyspace,
@@ -339,7 +340,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Removes one batch of the `QUEUE` waiters left over from a demotion to replica, and notifies their clients.
+    /// Removes one batch of the `QUEUE` waiters left over from a demotion to replica. Waiters with a `NOTIFY` channel
+    /// are prompted to retry.
     pub(super) fn drop_retired(&mut self, keys: &mut impl Keyspace) {
         if let Some(table) = self.retired.last_mut() {
             for waiter in iter::from_fn(|| table.take_any()).take(SLICE) {

@@ -21,8 +21,8 @@ const CONFIRMATION_MS: u64 = 500;
 const RETRY_MS: u64 = 100;
 
 impl<C: Client> Engine<C> {
-    /// Renews one batch of the `WATCHDOG` leases that are due, after cleaning up from closed connections and demotions.
-    /// If an owner no longer holds its lock, the watch ends, and the lock is not reacquired.
+    /// Renews one batch of the `WATCHDOG` leases that are due. If an owner no longer holds its lock, the watch ends,
+    /// and the lock is not reacquired. Also does a batch of the clean-up that follows a disconnect or a demotion.
     pub(super) fn renew_watched(&mut self, keys: &mut impl Keyspace, now: Now) {
         for client in iter::from_fn(|| self.watches.take_abandoned()).take(SLICE) {
             keys.disconnect(client, "this server is a replica now");

@@ -1,9 +1,9 @@
 //! Detects that a primary may have been replaced while it was cut off from its replicas.
 //!
-//! A primary has its *majority* while it meets `min-replicas-to-write`. A replacement needs replicas too, and these can
-//! later be pointed back at the old primary. So a primary that lost its majority trusts its locks again only when
-//! enough replicas show that they never followed another primary. A replica that cannot show this is a *stranger*. If
-//! the majority depends on strangers, the primary waits until the other primary's leases have expired.
+//! A primary has its *majority* while it meets `min-replicas-to-write`. Regaining a lost majority does not make it safe
+//! to grant locks, because the replicas may have followed another primary in the meantime. A replica that may have done
+//! so is a *stranger*. The primary resumes granting once it has a majority without counting strangers. If its majority
+//! depends on strangers, it first waits until any leases from another primary have expired.
 
 use super::proof::Position;
 use super::rule::Rule;

@@ -616,9 +616,9 @@ impl Model {
         }
     }
 
-    /// Whether the wait-for graph has a path from the request `who` to the owner `requester`. A request has edges to
-    /// the holders that block it, and to the owners of multi-key requests ahead of it. `place` is the id of `who` if it
-    /// is already queued.
+    /// Whether the wait-for graph has a path from the request `who` to the owner `requester`. An edge leads from a
+    /// request to a holder that blocks it, or to the owner of a multi-key request ahead of it. `place` is the id of
+    /// `who` if that request is already queued.
     fn leads_to(
         &self,
         requester: &str,
@@ -855,9 +855,8 @@ impl Pair {
             Op::Ask(params) => {
                 self.wanted.insert(id, params.locks.clone());
                 let reply = self.server.ask(id, &params, now);
-                // Some histories lower the step limit of the deadlock search, so the engine may miss a deadlock. If it
-                // reports none in such a history, the model skips its own search too. If the engine does report one,
-                // the model must find it as well.
+                // Some histories lower the step limit of the deadlock search, so the engine may miss a deadlock. In
+                // those histories, the model searches only to confirm a deadlock that the engine reported.
                 let is_short = self.server.engine.max_search_steps < MAX_STEPS;
                 let gives_up = is_short && reply != Reply::Deadlock;
                 prop_assert_eq!(reply, self.model.ask(id, params, gives_up));

@@ -1,6 +1,7 @@
 //! Simulates one lock on servers that replicate as Redis does, using the real `Failover`, `Quiet` and `Fence`.
 //!
-//! The model makes the assumptions listed in `docs/guarantees.md`. Each is marked where it applies.
+//! The failover rules rely on the assumptions in `docs/guarantees.md`. A comment with "Assumption:" marks code that
+//! keeps a history from breaking an assumption.
 
 use crate::failover::{
     Failover, MAX_CLOCK_OFFSET_MS, NewPrimary, OldPrimary, Position, Proof, Replication,
@@ -118,8 +119,8 @@ struct Server {
     acks: [Option<Ack>; 5],
     /// Whether this primary is writing to its replicas to get fresh acknowledgements.
     asks_replicas: bool,
-    /// The last time at which this primary had enough replicas and did not suspect that it was replaced, with the
-    /// offset that they had acknowledged.
+    /// When this primary last had enough replicas and no suspicion of having been replaced. Also stores the offset that
+    /// those replicas had acknowledged.
     last_contact: Option<Ack>,
     /// Whether this primary had enough replicas when it last counted them. The value can be stale after a freeze.
     has_majority: bool,
