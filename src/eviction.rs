@@ -16,7 +16,7 @@ pub(crate) struct Eviction {
 const LOG_EVERY_MS: u64 = 60_000;
 
 impl Eviction {
-    /// Reads the eviction policy, and warns if it has become unsafe. Called at load time and after `CONFIG SET`.
+    /// Reads the eviction policy, and warns if it has become unsafe.
     pub(crate) fn check(&mut self, ctx: Context<'_>) {
         let was_possible = mem::replace(&mut self.is_possible, ctx.may_evict());
         if was_possible || !self.is_possible {

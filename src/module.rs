@@ -115,7 +115,11 @@ impl Module for Locks {
                 self.engine.demote();
                 self.write_markers(ctx);
             }
-            Event::BecamePrimary => self.on_promotion(ctx),
+            Event::BecamePrimary => {
+                self.on_promotion(ctx);
+                // By default a replica ignores `maxmemory`, so eviction may only now have become possible.
+                self.eviction.check(ctx);
+            }
             Event::PrimaryLinkUp => self.on_primary_link_up(ctx),
             Event::ClusterMessage(message) => return self.on_cluster_message(ctx, message),
             Event::ClientGone(id) => {

@@ -1019,6 +1019,22 @@ on_every_server! {
         assert_eq!(fields(&server, "lock")["evicted_locks"], counted);
     }
 
+    /// A replica ignores `maxmemory`, so a promotion makes eviction possible without any change of settings.
+    fn a_promoted_replica_warns_of_eviction_and_counts_it(flavour) needs(replicaof) {
+        let primary = Server::start(flavour);
+        let server = Server::build(flavour)
+            .replica_of(&primary)
+            .config("maxmemory-policy", "volatile-ttl")
+            .config("maxmemory", "16mb")
+            .start();
+        assert_eq!(server.call("REPLICAOF NO ONE"), "OK");
+        assert!(server.call("LOCK.ACQUIRE k o 1000000").as_int() > 0);
+        server.call("SETRANGE ballast 20000000 x");
+        wait_until("the lock to be evicted", || server.call("EXISTS k") == 0);
+        assert_eq!(fields(&server, "lock")["evicted_locks"], u64::from(flavour.at_least_7_2()));
+        assert_eq!(warnings(&server), 1);
+    }
+
     /// Client-supplied bytes are escaped, so that a log entry or an error stays on one line.
     fn odd_names_break_no_line(flavour) {
         let server = Server::start(flavour);
