@@ -765,18 +765,20 @@ on_every_server! {
         assert!(token > before, "the proposal was ahead of the clock");
     }
 
-    /// A node refuses to vote right after its start if its persistence settings can lose writes.
+    /// A node refuses to vote right after a restart if its persistence settings can lose writes.
     /// `no-appendfsync-on-rewrite` can lose them during a rewrite.
     fn a_file_that_is_not_always_safe_does_not_count(flavour) {
-        for (name, value) in [
-            ("no-appendfsync-on-rewrite", "yes"),
-            ("appendfsync", "everysec"),
-            ("appendfsync", "no"),
-            ("appendonly", "no"),
+        for (name, value, error) in [
+            ("appendfsync", "always", None),
+            ("no-appendfsync-on-rewrite", "yes", Some("NOVOTE")),
+            ("appendfsync", "everysec", Some("NOVOTE")),
+            ("appendfsync", "no", Some("NOVOTE")),
+            ("appendonly", "no", Some("NOVOTE")),
         ] {
-            let node = Server::build(flavour).aof().config(name, value).start();
-            let refused = vote(&node, "o", 1, 5, 7, "");
-            assert_eq!(refused.error_code(), Some("NOVOTE"), "{name} {value}");
+            let node = Server::build(flavour).aof().config(name, value).start().into_new_node();
+            assert!(node.call("LOCK.NODE VOTE other o 50000 5 6").as_int() > 0);
+            let reply = vote(&node.kill().start(), "o", 1, 5, 7, "");
+            assert_eq!(reply.error_code(), error, "{name} {value}");
         }
     }
 
