@@ -143,11 +143,11 @@ fn check_options<'a>(
     let words: Vec<&[u8]> = args.clone().collect();
     let options = Options::parse(args, allowed)?;
     let mut left = words.len();
-    let value_of = |name: &str| {
-        let place = words
-            .iter()
-            .position(|word| word.eq_ignore_ascii_case(name.as_bytes()));
-        place.map(|place| words.get(place + 1).copied().unwrap_or_default())
+    // Search all pairs of words, since the value of another option, such as `REQID`, can look like an option's name.
+    let has_option = |name: &str, value: String| {
+        words.windows(2).any(|pair| {
+            pair[0].eq_ignore_ascii_case(name.as_bytes()) && pair[1] == value.as_bytes()
+        })
     };
     if let Some(timeout) = options.timeout {
         left -= 2;
@@ -156,11 +156,7 @@ fn check_options<'a>(
             Timeout::Millis(millis) => millis.get(),
         };
         assert!(millis <= MAX_TTL_MS.unsigned_abs());
-        // Skip the comparison if there is a request id. The id could be the word `BLOCK`, which `value_of` would
-        // mistake for the option.
-        assert!(
-            options.request.is_some() || value_of("BLOCK") == Some(millis.to_string().as_bytes())
-        );
+        assert!(has_option("BLOCK", millis.to_string()));
     }
     if let Some(request) = options.request {
         left -= 2;
@@ -169,12 +165,12 @@ fn check_options<'a>(
     }
     if let Some(token) = options.token {
         left -= 2;
-        assert_eq!(value_of("TOKEN"), Some(token.get().to_string().as_bytes()));
+        assert!(has_option("TOKEN", token.get().to_string()));
     }
     if let Some(count) = options.count {
         left -= 2;
         assert!(count > 0);
-        assert_eq!(value_of("COUNT"), Some(count.to_string().as_bytes()));
+        assert!(has_option("COUNT", count.to_string()));
     }
     if let Some(keep_ms) = options.keep_ms {
         left -= 2;
