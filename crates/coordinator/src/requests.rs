@@ -193,8 +193,8 @@ pub(super) fn status_of(sent: Sent, asked: MonotonicMicros, replied: MonotonicMi
     }
 }
 
-/// Whether an error reply to `STATUS` only means that the node runs an older release. Such a node complains that the
-/// key argument is missing. If it was sent a dummy vote instead of `STATUS` (see `link/aliases.rs`), it rejects that
+/// Whether an error reply to `STATUS` only means that `STATUS` is unavailable on the node. An older release complains
+/// that the key argument is missing. A node that was sent a dummy vote instead (see `link/aliases.rs`) rejects that
 /// vote's ttl or key.
 fn lacks_status(error: &str) -> bool {
     error.starts_with("ERR wrong number of arguments")

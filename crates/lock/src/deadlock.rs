@@ -10,7 +10,7 @@
 //!
 //! There are no false positives, but some deadlocks are missed. For example:
 //!
-//! - A `LIMIT` request needs any one of several holders to release, so the search does not follow it.
+//! - The search does not follow a `LIMIT` request that only waits for a permit, since any holder could free one.
 //! - A cycle that is closed by a grant, instead of a request, triggers no search.
 //! - The search gives up after [`MAX_STEPS`] steps.
 

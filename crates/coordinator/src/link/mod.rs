@@ -68,7 +68,8 @@ impl Sent {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Report {
     Final(Sent),
-    /// The node timeout has passed. Carries the result to assume if the sender stops waiting.
+    /// The node timeout has passed for this request, or for an earlier one that waits for the same connection attempt.
+    /// Carries the result to assume if the sender stops waiting.
     Overdue(Sent),
     /// The result of an overdue request, and its latency in microseconds.
     Late(Sent, u64),

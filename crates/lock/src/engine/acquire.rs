@@ -127,9 +127,9 @@ impl<C: Client> Engine<C> {
     /// Runs the checks that do not depend on the lock's state: the TTL must be within `lock.max-ttl`, and the replicas
     /// must have confirmed that they still follow this primary.
     ///
-    /// While grants are paused (the quiet time), the replica check applies only to a re-entry with `TOKEN`, which would
-    /// extend its lease at once. Other requests are not granted during the pause, so they may join the queue without
-    /// the check.
+    /// If grants are paused regardless of the replicas, as after a restart, the replica check applies only to a
+    /// re-entry with `TOKEN`, which would extend its lease at once. Other requests are not granted during the pause, so
+    /// they may join the queue without the check.
     fn check_request(&self, request: &Request<'_>, now: Now) -> Result<(), Refusal> {
         self.check_ttl(request.asked.ttl)?;
         if request.held_by.is_some() || self.quiet.left_without_doubt(now) == 0 {

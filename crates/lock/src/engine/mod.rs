@@ -4,8 +4,8 @@
 //! the [rules](super::rules) and applied atomically with its consequences: a release also grants the lock to the next
 //! waiter, and a request that must wait joins the queue in the same step.
 //!
-//! To keep the server responsive, bulk work runs in order, in slices of [`SLICE`] steps. The rest is
-//! [scheduled](Engine::next_wakeup) for the timer, and the server serves other clients in between.
+//! To keep the server responsive, bulk work runs in order, in slices of [`SLICE`] steps. Work that does not fit in one
+//! slice is [scheduled](Engine::next_wakeup) for the timer, and the server serves other clients in between.
 
 mod acquire;
 mod deliver;

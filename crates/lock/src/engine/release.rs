@@ -110,8 +110,8 @@ impl<C: Client> Engine<C> {
     }
 
     /// Called after a failed release or renewal. Increments `lost_leases` if the request named a token, unless that
-    /// token is known to have been released. An earlier release with both `TOKEN` and `REQID` still counts as a loss,
-    /// because an operator's forced release has that form.
+    /// token is known to have been released. A token that was released with both `TOKEN` and `REQID` still counts as
+    /// lost, because an operator's forced release uses those options.
     pub(super) fn count_loss(&mut self, lock: Lock<'_>, owner: Owner<'_>, token: Option<Token>) {
         let is_lost =
             token.is_some_and(|token| !self.replays.was_released_without_id(lock, owner, token));

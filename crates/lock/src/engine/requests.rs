@@ -56,7 +56,7 @@ pub enum Wait<'a> {
     No,
     /// `BLOCK`: block the client until the lock is granted or the timeout expires.
     Block(Timeout),
-    /// `QUEUE`: keep the request in the queue for as long as the client retries it within every `keep_ms`. If `BLOCK`
+    /// `QUEUE`: keep the request in the queue for as long as the client retries it at least every `keep_ms`. If `BLOCK`
     /// was given too, `poll` is its timeout, and the client is also blocked for up to that long.
     Keep {
         keep_ms: u64,
