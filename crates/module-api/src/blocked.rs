@@ -1,8 +1,8 @@
 //! Blocked clients.
 //!
 //! A blocked client's handle must be returned to the server exactly once, even after a disconnect. [`Blocked`] ensures
-//! that. The module must track timeouts itself. Several server versions lose the reply, or crash, if the server's
-//! timeout fires in the event loop iteration in which the module unblocks the client.
+//! that. The module must track timeouts itself, because the server's timeout is unsafe. Several server versions lose
+//! the reply, or crash, if that timeout fires in the same event loop iteration in which the module unblocks the client.
 
 use super::api::{OK, api};
 use super::command::INTERNAL;

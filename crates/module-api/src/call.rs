@@ -61,8 +61,8 @@ impl Context<'_> {
 
 /// Calls a server command. No [`Key`](crate::Key) may be open.
 ///
-/// `flags` are `RM_Call` flags: `!` replicates, `S` refuses commands that a script could not run, `M` enforces
-/// `maxmemory`, and `E` returns refusals as error replies.
+/// `flags` are `RM_Call` flags. For example, `!` replicates, `S` refuses commands that a script could not run, `M`
+/// enforces `maxmemory`, and `E` returns refusals as error replies.
 pub fn call(ctx: Context<'_>, command: &CStr, flags: &CStr, words: &[&[u8]]) -> Value {
     assert_closed();
     let words: Vec<OwnedStr> = words.iter().map(|word| OwnedStr::new(word)).collect();

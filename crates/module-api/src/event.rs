@@ -315,8 +315,8 @@ impl Subscription {
         self.is_active && self.topics.iter().all(|topic| topic.can_be_ignored())
     }
 
-    /// Unsubscribes. Must not be called from [`Module::on_event`], because the server is then iterating over its
-    /// subscribers.
+    /// Unsubscribes. Check [`can_stop`](Self::can_stop) first, since some servers cannot end a subscription to keyspace
+    /// events. Must not be called from [`Module::on_event`], because the server is then iterating over its subscribers.
     pub fn stop<M: Module>(&mut self, ctx: Context<'_>) {
         self.is_active = false;
         for topic in self.topics {

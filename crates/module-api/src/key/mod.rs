@@ -1,7 +1,7 @@
 //! Handles to open keys.
 //!
-//! Only one key may be open at a time, and no command may be called meanwhile, since either could free the value being
-//! read. While a key is open, opening another or using `call` or `answer_by` panics, which aborts the current callback.
+//! While a key is open, opening another key or calling a command could free the value being read. So in that state,
+//! opening a key or using `call` or `answer_by` panics, which aborts the current callback.
 
 mod view;
 mod write;

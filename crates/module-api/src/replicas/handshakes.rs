@@ -1,8 +1,8 @@
 //! Determines which `PSYNC` and `SYNC` requests turn their connection into a replica.
 //!
-//! A command filter sees a request before it runs. `INFO commandstats` shows afterwards whether it was refused. When in
-//! doubt, the sender is counted as a replica: a false positive only pauses the granting of locks, while a false
-//! negative could give a lock two holders.
+//! A command filter sees a request before it runs. `INFO commandstats` shows afterwards whether it was refused. If the
+//! statistics are inconclusive, the sender is counted as a replica: a false positive only pauses the granting of locks,
+//! while a false negative could give a lock two holders.
 
 use std::collections::BTreeMap;
 

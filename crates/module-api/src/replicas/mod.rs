@@ -41,8 +41,8 @@ impl Context<'_> {
 pub struct SyncRequests(Filter);
 
 impl SyncRequests {
-    /// Reports the latest `PSYNC` or `SYNC` to `module`, unless the server refused it, it only fetches a snapshot, or
-    /// it was already reported. The filter cannot report a request at once, because it sees the request before it runs.
+    /// Reports the latest `PSYNC` or `SYNC` to `module`. Skips a request that was refused, only fetches a snapshot, or
+    /// was already reported. The filter cannot report a request at once, because it sees the request before it runs.
     /// Call this before any decision that depends on sync requests.
     pub fn flush(module: &mut impl Module) {
         let request = HANDSHAKES.0.borrow_mut().settle(calls);
