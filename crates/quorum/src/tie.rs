@@ -5,8 +5,8 @@
 //! it. The earliest request therefore gets a vote in every round, and eventually wins. The other requests give up after
 //! a round in which they get no vote.
 //!
-//! In its first round, a request does not join the queues. Otherwise a request that gives up after that round could
-//! take votes away from the earliest request.
+//! A node that refuses a request's first `VOTE` does not queue the request. Otherwise a request that gives up after its
+//! first round could take votes away from the earliest request.
 //!
 //! If a lock is held on a majority but missing on one node, that node votes for the request in every round. This looks
 //! like an endless tie, so the number of rounds is limited.

@@ -9,8 +9,8 @@ use crate::round::{NodeReply, NodeSet, Nodes};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Turn {
     pub(super) free: NodeSet,
-    /// Whether a node has notified the waiter since the latest round began, or `withdrawn` was called. Otherwise an
-    /// immediate retry would probably fail again.
+    /// Whether a node has notified the waiter since the latest round began, or `withdrawn` was called. An immediate
+    /// retry requires this, because it would otherwise probably fail again.
     pub(super) is_notified: bool,
     /// Whether any node has ever voted for this request.
     had_vote: bool,

@@ -19,7 +19,7 @@
 //! - [`SetClock`] fakes the wall clock, and [`SilentResolver`] fakes DNS.
 //! - [`Server::load_neighbour`] loads another module that handles the same keyspace events.
 //!
-//! These environment variables change how test servers are started:
+//! Environment variables can change how test servers are started. For example:
 //!
 //! - `REDIS_LOCK_REPLICAS=1` gives most servers a replica, whose data is compared at the end of the test.
 //! - `REDIS_LOCK_CONFIG` adds settings, and `REDIS_LOCK_NEIGHBOUR` loads the module of [`Server::load_neighbour`].

@@ -138,7 +138,7 @@ impl Process {
 
     /// Kills the process, if it still runs, and waits until it is gone.
     pub(super) fn kill(&mut self) -> ExitStatus {
-        // Ignore the error, which means that the process has already exited.
+        // Ignore the result, since `wait` reports how the process ended.
         let _ = self.child.kill();
         self.child.wait().expect("a process to wait for")
     }

@@ -24,9 +24,9 @@ const QUORUM: usize = 2;
 /// The initial `down-after-milliseconds`. It is so long that a busy machine does not trigger a failover.
 const UNHURRIED: u32 = 600_000;
 
-/// Sentinel's ping interval in milliseconds. Sentinel promotes a replica only if its last `INFO` reply is at most five
-/// ping intervals old, yet requests `INFO` only once a second while the primary is down. So five intervals must be well
-/// over a second, or Sentinel may find no replica to promote.
+/// Sentinel's ping interval in milliseconds. While the primary is down, Sentinel requests `INFO` from each replica once
+/// a second, and promotes a replica only if its last reply is at most five ping intervals old. So five intervals must
+/// be well over a second, or Sentinel may find no replica to promote.
 const PING_PERIOD: u32 = 400;
 
 /// Sentinel's `failover-timeout` in milliseconds. It must be long enough for a failover to finish. Otherwise Sentinel

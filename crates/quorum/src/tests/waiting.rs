@@ -1,4 +1,5 @@
-//! A model checker for waiting: explores every order in which clients can queue for a lock, acquire it and release it.
+//! A model checker for waiting: explores the orders in which clients can queue for a lock, acquire it and release it.
+//! Small setups are searched exhaustively, and larger ones by random walks.
 //!
 //! The model uses the production code for `Round`, `Turn` and the nodes' decisions. Messages are delivered in order,
 //! and are lost only if their client dies. A waiter retries only when it is notified, so a missing notification shows
