@@ -1007,7 +1007,7 @@ on_every_server! {
         assert_eq!(server.call("CONFIG SET maxmemory 0"), "OK");
         let counted = if flavour.at_least_7_2() { 3 } else { 0 };
         assert_eq!(fields(&server, "lock")["evicted_locks"], counted);
-        // Several evictions produce only one log line.
+        // The warning is rate-limited, so the three evictions produce at most one log line.
         let line = "redis-lock: a lock was evicted to free memory, 1 since the module was loaded";
         assert_eq!(server.log().matches(line).count(), usize::from(flavour.at_least_7_2()));
         assert_eq!(server.log().matches("was evicted").count(), usize::from(flavour.at_least_7_2()));

@@ -222,8 +222,8 @@ on_every_server! {
         assert_eq!(metric(&server, "waiters"), 5_101);
     }
 
-    /// A renewal that arrives after the owner's release does not count in `lost_leases`. With a connection pool, a
-    /// release can overtake a renewal.
+    /// A renewal that arrives after the owner's `LOCK.RELEASE ... TOKEN` (without `REQID`) does not count in
+    /// `lost_leases`. With a connection pool, a release can overtake a renewal.
     fn a_renewal_after_the_release_is_no_lost_lease(flavour) {
         let server = Server::start(flavour);
         let token = server.call("LOCK.ACQUIRE k alice 600000").as_int();

@@ -1,7 +1,7 @@
 //! Waiting with `BLOCK`, and handing a lock over in the same step that frees it.
 //!
-//! Tests that need an exact order pipeline their commands, so that no other client runs in between. A `DEBUG SLEEP` in
-//! the pipeline lets a 1 ms lease expire at that point.
+//! Where the exact order matters, a test sends its commands in one pipeline, so that no other client runs in between. A
+//! `DEBUG SLEEP` in the pipeline lets a 1 ms lease expire at that point.
 
 use std::collections::VecDeque;
 use std::thread;

@@ -27,7 +27,8 @@ fn pass_to(server: &Server, request: &str) -> i64 {
     server.call("LOCK.INFO k").field("token").as_int()
 }
 
-// The expected lease ranges below are shifted by 1 ms, because Valkey's clock can be that far ahead of the module's.
+// The expected lease ranges below allow for an extra millisecond. The clock of Valkey 9.1 can briefly run that far
+// ahead, and a lease that starts then looks longer than its ttl.
 on_every_server! {
     fn a_place_gets_at_most_the_longest_lease_and_its_claim_sets_the_ttl(flavour) {
         let server = Server::start(flavour);

@@ -8,8 +8,8 @@ use testkit::waiters::{
 };
 use testkit::{Raw, Reply, Server, on_every_server, wait_at_most, wait_until};
 
-/// The ways in which a client leaves the queue, each with its reply: nil, an error code, or `None` if it is
-/// disconnected.
+/// Several ways in which a client can leave the queue without the lock. Each is paired with the client's reply: nil, an
+/// error code, or `None` if the client is disconnected.
 const WAYS: [(&str, Option<&str>); 6] = [
     (TIME_OUT, Some("nil")),
     ("CLIENT UNBLOCK {id}", Some("nil")),

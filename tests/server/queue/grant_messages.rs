@@ -100,8 +100,8 @@ on_every_server! {
         assert_eq!(message(&mut inbox), "marker");
         let (token, _) = grant(&mut inbox, "b");
         assert!(is_in_append_only_file(&server, &token.to_string()));
-        // Check the append-only file for a grant by the module's timer too: `c` gets the lock when the lease of `b`
-        // expires.
+        // A grant made by the module's timer must also be in the append-only file when its message arrives. The timer
+        // grants the lock to `c` when the lease of `b` expires.
         assert_eq!(server.call(request("c", 30_000)), 0);
         assert_eq!(server.call("LOCK.RENEW k b 20"), 1);
         let (token, _) = grant(&mut inbox, "c");

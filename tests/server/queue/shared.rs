@@ -151,8 +151,8 @@ on_every_server! {
         nothing_is_left(&server);
     }
 
-    /// When the first waiter leaves the queue, the readers behind it join the current holders. They do not have to wait
-    /// for a release.
+    /// Readers hold the lock, and more readers are queued behind a waiter that cannot be granted. When that waiter
+    /// leaves, the queued readers are granted without waiting for a release.
     fn those_behind_a_head_that_leaves_are_granted_at_once(flavour) {
         let server = Server::start(flavour);
         for way in ["TIMEOUT", "CLIENT UNBLOCK", "CLIENT UNBLOCK ERROR", "CLIENT KILL", "HANG UP"] {
