@@ -1,4 +1,4 @@
-//! Quorum locks without failures: the reply of each command, and what the nodes store.
+//! Basic tests of quorum locks: the reply of each command, and what the nodes store.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};

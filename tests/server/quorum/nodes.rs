@@ -63,8 +63,9 @@ fn time(node: &Server) -> i64 {
     *at
 }
 
-/// A token to propose in a vote. Tokens are timestamps, and this one is 9 s in the future, so it exceeds those that the
-/// node takes from its clock. A token more than 10 s ahead would not raise the tokens of later `LOCK.ACQUIRE` calls.
+/// A token to propose in a vote. Tokens are timestamps, so a token 9 s in the future exceeds any that the node derives
+/// from its own clock. The offset is below 10 s, because a proposal further ahead would not raise the tokens of later
+/// `LOCK.ACQUIRE` calls.
 fn proposal() -> i64 {
     unix_micros() + 9_000_000
 }
@@ -95,7 +96,7 @@ on_every_server! {
             let (stored, deadline) = hold(&node, "o").unwrap();
             assert_eq!(stored, token);
             assert!(deadlines.contains(&deadline), "{deadline} is not in {deadlines:?}");
-            // If the proposed token is too low, the node votes with one above the last token of this lock.
+            // If the proposed token is too low, the node uses this lock's last token plus 1.
             node.call("DEL k");
             assert_eq!(vote(&node, "o", LONG, token - 5, 8, mode), token + 1, "{mode}");
             // A plain `LOCK.ACQUIRE` gets the next higher token, and a later vote on `k` must exceed that token too. A

@@ -12,8 +12,9 @@ struct Full {
 impl Full {
     /// Starts a server at `maxmemory` with the lock `k`, the string `{k}old` and the list `{k}jobs`.
     ///
-    /// The module refuses a transaction only if it already knows the guarded commands, and has noticed that memory is
-    /// full. So the setup runs those commands through `LOCK.GUARD`, and ends with an acquire that gets `OOM`.
+    /// The module refuses a transaction only if it has already looked up the flags of the guarded commands, and has
+    /// noticed that memory is full. So the setup runs those commands through `LOCK.GUARD`, and ends with an acquire
+    /// that gets `OOM`.
     fn start(flavour: Flavour) -> Self {
         let server = Server::build(flavour).without_follower().start();
         let mut client = server.raw();

@@ -31,7 +31,7 @@ fn lose_a_grant(master: &Server, replica: &Server) {
 
 on_every_server! {
     /// After a planned failover, the new primary grants locks without waiting for old leases to expire. The old primary
-    /// lets it catch up first, and then sends a proof over the cluster bus that no lock was lost.
+    /// waits for its replica to catch up, and later proves over the cluster bus that no lock was lost.
     fn a_replica_takes_over_as_planned(flavour) needs(replicaof, plaintext) {
         let (mut cluster, master) = start(flavour);
         cluster.fail_over(master);

@@ -168,8 +168,8 @@ fn cut_the_primary_off(scene: Scene) -> Aftermath {
 }
 
 /// Runs `SENTINEL FAILOVER` while a client keeps acquiring locks on the old primary. Sentinel demotes that server
-/// several seconds after the promotion. It keeps granting locks until then, or until it notices that its replicas are
-/// gone.
+/// several seconds after the promotion. The old primary keeps granting locks until then, or until it notices that its
+/// replicas are gone.
 fn plan_a_failover(scene: Scene) -> Aftermath {
     let Site {
         sentinels,

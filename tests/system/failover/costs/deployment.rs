@@ -41,7 +41,7 @@ pub(super) struct Deployment {
     pub(super) sentinels: Option<Sentinels>,
     /// The primary, and then its replicas.
     pub(super) servers: Vec<Server>,
-    /// Servers outside the shard that has the locks.
+    /// The remaining servers, such as the nodes of other shards or a chained replica.
     pub(super) others: Vec<Server>,
     /// The proxies in front of the servers, if the layout has any.
     pub(super) networks: Vec<Proxy>,

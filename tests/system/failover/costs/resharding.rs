@@ -91,8 +91,8 @@ pub(super) fn slot_moves(site: &mut Deployment) {
     go_on_in_the_second_shard(site);
 }
 
-/// Migrates only the job's lock, waits until the job has renewed it on the importing node, and then finishes the slot
-/// migration.
+/// Migrates only the lock of the test's `redis-lock run` job, waits until the job has renewed it on the importing node,
+/// and then finishes the slot migration.
 pub(super) fn move_is_interrupted(site: &mut Deployment) {
     let interrupted = Move::of_the_locks(site);
     interrupted.migrate("{k}job");
