@@ -1,7 +1,6 @@
 //! `LOCK.DEBUG PANIC`
 //!
-//! Exists in debug builds only: tests prove with it that a bug in a command does not take the
-//! server down.
+//! Exists only in debug builds. Tests use it to check that a panic in a command does not crash the server.
 
 use crate::error::Error;
 use crate::locks::Locks;

@@ -15,8 +15,8 @@ const END: ArgSpec = ArgSpec::block(
     ],
 );
 
-/// `END` ends the quiet time, the pause in granting locks after a restart or failover. `PROOF` returns a demoted
-/// primary's evidence that no lock is missing, with which its successor can end that pause safely.
+/// `END` ends the quiet time, the pause in granting locks after a restart or failover. `PROOF` is sent to a demoted
+/// primary. Its reply lets the new primary verify that no lock is missing, and so end the pause safely.
 pub(crate) struct Quiet;
 
 impl Command<Locks> for Quiet {

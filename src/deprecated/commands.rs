@@ -1,8 +1,8 @@
 //! `LOCK.QVOTE` and five other deprecated aliases of `LOCK.NODE` messages.
 //!
-//! They are separate commands, so that ACL rules which name them still work. Unlike the messages, `LOCK.QEXTEND` and
-//! `LOCK.QRELOCK` use the wall clock instead of the monotonic clock. Also, `LOCK.QEXTEND` replies 0 if only other
-//! readers hold the lock, and `LOCK.QUNVOTE` has no `PLACE` option.
+//! They are separate commands, so that ACL rules which name them still work. The timestamps of `LOCK.QEXTEND` and
+//! `LOCK.QRELOCK` are on the wall clock, while their `LOCK.NODE` equivalents use the monotonic clock. Also,
+//! `LOCK.QEXTEND` replies 0 if only other readers hold the lock, and `LOCK.QUNVOTE` has no `PLACE` option.
 
 use crate::commands::node::{end, extend, relock, settle, unvote, vote};
 use crate::commands::{FIRST, OnPrimary};

@@ -32,7 +32,8 @@ const COMPARED: [&str; 9] = [
     "quorum.nodes",
 ];
 
-/// Settings that must survive a restart, but may differ between servers.
+/// Further settings that are checked for surviving a restart. They may differ between servers, so
+/// `LOCK.DOCTOR SETTINGS` omits them.
 const UNCOMPARED: [&str; 3] = ["replica-read-only", "timeout", "tcp-keepalive"];
 
 /// Builds the lines of `LOCK.DOCTOR`: first the problems, or [`HEALTHY`] if there are none, and then the informational

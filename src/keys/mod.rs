@@ -60,8 +60,8 @@ pub(crate) struct Keys<'c> {
     cleanups_left: u32,
 }
 
-/// How many lock reads per command or callback may also remove expired holders from a shared lock. This bounds the work
-/// when hundreds of locks are read. Other expired holders are ignored until a later command removes them.
+/// How many calls of `state` per command or callback may also remove expired holders from a shared lock. This bounds
+/// the work when hundreds of locks are read. Other expired holders are ignored until a later command removes them.
 const MAX_CLEANUPS: u32 = 4;
 
 impl<'c> Keys<'c> {

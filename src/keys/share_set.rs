@@ -269,7 +269,7 @@ pub(super) fn renew(set: &mut Key<'_>, owner: Owner<'_>, deadline: Deadline) {
     add(set, &[(deadline.0, share::holder(owner))]);
 }
 
-/// Removes `owner`'s share, like `ZREM`.
+/// Removes `owner`'s share, and deletes the key if no other share is left.
 pub(super) fn remove_share(set: &mut Key<'_>, owner: Owner<'_>) {
     let mut members = members_of(set, &[owner]);
     members.push(share::holder(owner));

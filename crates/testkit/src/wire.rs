@@ -85,7 +85,7 @@ pub(super) fn listen(port: u16) -> Vec<String> {
     ]
 }
 
-/// The configuration lines that make a coordinator use TLS, if it is enabled.
+/// The configuration lines that make a coordinator connect to its nodes over TLS. Empty without `REDIS_LOCK_TLS`.
 pub(super) fn reach_nodes() -> Vec<String> {
     if !is_encrypted() {
         return Vec::new();
