@@ -1,5 +1,5 @@
-//! A random concurrent workload with all lock features: exclusive and reentrant locks, shares, permits and multi-key
-//! requests. Leases expire, clients disconnect, requests are duplicated or delayed, and replies and messages are lost.
+//! A random concurrent workload that mixes exclusive and reentrant locks, shares, permits and multi-key requests.
+//! Leases expire, clients disconnect, requests are duplicated or delayed, and replies and messages are lost.
 //! The recorded history must satisfy the lock guarantees.
 //!
 //! One thread drives all connections, a few requests at a time, so that the server reads several in one event loop
@@ -84,7 +84,7 @@ struct Run<'a> {
     clients: Vec<Client>,
     visitors: Visitors,
     history: History,
-    /// When the reply arrived for each `PUBLISH` that marks a time in the replication stream. See `Run::mark`.
+    /// For each time mark (see `Run::mark`), the instant at which its reply arrived.
     marked: Vec<Instant>,
     /// For each client id, the index in `history.ops` of its last request.
     last_of: HashMap<i64, usize>,
@@ -706,7 +706,7 @@ on_every_server! {
             by_hand = !by_hand;
             eprintln!("{}: {counts:?}", flavour.name());
         }
-        // Check that the run exercised each feature often enough.
+        // Check that the run exercised the main cases often enough.
         assert!(
             counts.grants > operations / 10
                 && counts.waited > operations / 50

@@ -462,8 +462,8 @@ impl Grammar {
         if template == "MULTI" && is_redis && self.pauses {
             return true;
         }
-        // The server bugs with pops and flushes below occur only if the command blocks. A command that is nested in
-        // another, such as `EVAL`, never blocks.
+        // The next two server bugs occur only if the command blocks. A command never blocks when it runs inside
+        // another command, such as `EVAL`.
         let may_block = self.depth == 0;
         // Redis 7.2.11 and 8.0.2 and Valkey 8.1.1 lose the timeout of a blocking pop that was postponed by
         // `CLIENT PAUSE`, so the pop waits forever.

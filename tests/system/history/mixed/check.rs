@@ -763,8 +763,9 @@ impl<'h> Checker<'h> {
                 && is_meant
                 && op.is_about(hold.token);
             let by_hand = op.kind == Kind::Delete;
-            // Whether `op` can still explain the end of this hold. A release ends at most one hold per lock. If it was
-            // already matched to another hold, reuse it only if that hold may have ended by itself, as by expiry.
+            // Whether `op` can still explain the end of this hold. A release ends at most one hold per lock. So a
+            // release that is already matched to an earlier hold counts only if the earlier hold may have ended for
+            // another reason, such as expiry.
             let is_new = by_hand || running.did.get(&key).is_none_or(|excused| *excused);
             if op.keys.contains(&key) && is_new && (by_owner || by_hand) {
                 running.did.insert(key, is_excused);

@@ -214,7 +214,8 @@ pub(super) struct Event {
 pub(super) struct Snapshot {
     pub(super) mark: usize,
     pub(super) queues: [Vec<usize>; KEYS.len()],
-    /// Whether the server had settled when the snapshot was taken, so that no waiter should be able to get its lock.
+    /// Whether the server had settled when the snapshot was taken. If so, every waiter that could get its lock must
+    /// already have been granted it.
     pub(super) is_quiet: bool,
 }
 

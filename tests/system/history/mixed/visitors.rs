@@ -21,8 +21,8 @@ const LINES: usize = 4;
 /// The `NOTIFY` channel, on which the server announces grants to queued requests.
 const CHANNEL: &str = "history.grants";
 
-/// The longest `QUEUE` time that clients use, in milliseconds. Such requests are not silently abandoned during the run,
-/// since they would hold up the queue for too long.
+/// The longest `QUEUE` time that clients use, in milliseconds. `Run::go_on` never abandons a request with this `QUEUE`
+/// time, since its queue entry would hold up other waiters for too long.
 const KEEP: i64 = 1_000;
 
 /// The longest time for which the test holds back a duplicate request. The server remembers finished requests for

@@ -3,8 +3,8 @@
 //! A `QUEUE` request keeps the place of its first attempt as long as each retry arrives within `keep` of the previous
 //! one. Times are known only within bounds, so:
 //!
-//! - The place **definitely exists** from a "queued" reply until the earliest possible end of `keep`. No later request
-//!   may be granted before then.
+//! - The place **definitely exists** from a "queued" reply until the earliest possible end of `keep`, unless the
+//!   request is granted or withdrawn first. Meanwhile, no later request may be granted the lock.
 //! - It is **definitely gone** after the latest possible end of `keep`. The request must not be granted after that.
 //!
 //! A request ends when its lock is released, or when it is withdrawn with `QUEUE 0`. For some time afterwards, its
@@ -172,8 +172,8 @@ impl Checker<'_> {
         Some((self.began[first]?, last.began))
     }
 
-    /// Whether `of`, which identifies an acquire or a release, definitely ended less than `REMEMBERED` ms before event
-    /// `at`. `ends` maps such identifiers to the event at which they ended.
+    /// Whether the request with the key `of` definitely ended less than `REMEMBERED` ms before event `at`. `ends`
+    /// maps the key of each finished acquire or release to the event at which it ended.
     pub(super) fn is_remembered<K: Ord>(
         &self,
         ends: &BTreeMap<K, usize>,
@@ -204,7 +204,7 @@ impl Checker<'_> {
     }
 
     /// Handles the completion of a non-blocking operation that has a request id. After a grant, checks that the lease
-    /// lasts at least its ttl. After a release or a withdrawal (`QUEUE 0`), records that the request has ended.
+    /// lasts at least its ttl. After a successful release or withdrawal (`QUEUE 0`), records the request as ended.
     pub(super) fn copy_done(
         &mut self,
         at: usize,
