@@ -172,8 +172,8 @@ impl Checker<'_> {
         Some((self.began[first]?, last.began))
     }
 
-    /// Whether the request with the key `of` definitely ended less than `REMEMBERED` ms before event `at`. `ends`
-    /// maps the key of each finished acquire or release to the event at which it ended.
+    /// Whether the request identified by `of` definitely ended less than `REMEMBERED` ms before event `at`. `ends`
+    /// maps the identifier of each finished acquire or release to the event at which it ended.
     pub(super) fn is_remembered<K: Ord>(
         &self,
         ends: &BTreeMap<K, usize>,
