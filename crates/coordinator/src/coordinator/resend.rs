@@ -51,8 +51,8 @@ impl Coordinator {
         }
     }
 
-    /// Queues a finished release (`END`) for resending, if it has a token and some nodes, but no majority, missed it.
-    /// Does nothing if a majority confirmed the release, because the other nodes then get an `UNVOTE` instead.
+    /// Queues a finished release (`END`) for resending, if it has a token and fewer than a majority of the nodes missed
+    /// it. Does nothing if a majority confirmed the release, because the other nodes then get an `UNVOTE` instead.
     ///
     /// A release can lack that confirmation if the lock was on a bare majority and one of those nodes is down, or if
     /// the client repeats the release after its coordinator crashed.

@@ -94,8 +94,8 @@ impl Running {
     /// Returns how much the round's outstanding replies matter, which determines how long they are awaited.
     ///
     /// Replies can matter even after the round is decided. A renewal has to learn which nodes lack the lock, in order
-    /// to restore it there. A waiter also has to know those nodes, so that its votes do not take the lock there and
-    /// keep the holder from restoring it.
+    /// to restore it there. A waiter has to know those nodes too, so that its retries can withdraw their votes there at
+    /// once. Otherwise those votes would keep the holder from restoring its lock.
     pub(super) fn stake(&self) -> Stake {
         let task = self.job.task;
         if self.outcome.is_some() && (matches!(task, Task::Renew { .. }) || task.is_blocking()) {

@@ -104,7 +104,8 @@ impl Coordinator {
         }
     }
 
-    /// Records a node's status and clock, and logs any change. If the node votes, resends the releases that it missed.
+    /// Records a node's status and clock, and logs any change. Unless `status` is a failure, also resends the releases
+    /// that the node missed.
     fn note_status(&mut self, node: usize, status: Status, now: MonotonicMicros) {
         // An older release replies to `STATUS` with an error, which still shows that the node is alive.
         if status == Status::Answers

@@ -1,8 +1,8 @@
 //! Falls back to the deprecated command names if a node lacks `LOCK.NODE`, or its ACL denies it.
 //!
-//! A connection starts with `LOCK.NODE`. A command whose name is rejected has had no effect, so it is resent under its
-//! other name, which the connection then keeps using. This works in both directions, because an ACL can change while a
-//! connection is open.
+//! A connection starts with `LOCK.NODE`. A command whose name is rejected has had no effect, so unless it is overdue,
+//! it is resent under its other name. The connection then keeps using that name. This works in both directions, because
+//! an ACL can change while a connection is open.
 
 use redis::{Arg, Cmd};
 
@@ -25,7 +25,7 @@ pub(super) fn alias_of(command: &Cmd) -> Option<Cmd> {
     let mut alias = Cmd::new();
     if message == b"STATUS" {
         // `STATUS` has no deprecated name, so send a dummy vote instead. Its ttl of 0 is invalid, so the node grants
-        // nothing, but the error that it returns shows whether it would accept a real vote.
+        // nothing. An error about that ttl shows that the node is reachable and allows `LOCK.QVOTE`.
         alias.arg(&["LOCK.QVOTE", "lock.quorum", "status", "0", "0", "0"]);
         return Some(alias);
     }

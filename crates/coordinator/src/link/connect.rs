@@ -1,7 +1,7 @@
 //! Establishes a connection: DNS lookup, TCP connect, then TLS handshake and login. Each step has its own timeout,
 //! because together they can take several round trips, while the node timeout is meant to cover one.
 //!
-//! A connection is closed when its host name resolves only to other addresses than the connected one. Otherwise
+//! A connection is closed when its host name no longer resolves to the connected address, but to another one. Otherwise
 //! coordinators that connected at different times would treat different servers as the same node.
 
 use super::super::transport::Transport;
