@@ -28,7 +28,7 @@ pub trait Caller {
     /// Whether the client can be blocked, which is not possible in a transaction or script.
     fn may_block(&self) -> bool;
 
-    /// Blocks the client. Returns `None` if the server refused, in which case it has already sent an error.
+    /// Blocks the client. Call it only if `may_block` is true. Returns `None` if the server returns no handle.
     fn block(&self) -> Option<Self::Client>;
 }
 
@@ -102,7 +102,7 @@ pub enum Outcome {
     Busy,
     /// The request has a place in the queue.
     Queued,
-    /// No reply is due now: the client is blocked, or the server has already sent an error.
+    /// No reply is due now: the server has been asked to block the client.
     Waits,
 }
 

@@ -208,8 +208,8 @@ impl<C: Client> Engine<C> {
         self.waits.find(&name, &asked.owner.into(), asked.request?)
     }
 
-    /// Builds a request's wait state, and blocks its client if requested. Returns `None` if the server refused to block
-    /// the client, or if the request does not ask to wait.
+    /// Builds a request's wait state, and blocks its client if requested. Returns `None` if blocking returns no
+    /// handle, or if the request does not ask to wait.
     ///
     /// A `QUEUE` request is queued without blocking if its client cannot block, or if too many clients are blocked.
     fn wait_state(
