@@ -1,4 +1,5 @@
-//! A server module that adds the `LOCK.*` commands to Redis and Valkey.
+//! A server module that adds locks to Redis and Valkey. The quorum commands for clients, such as `LOCK.QACQUIRE`, are
+//! in a separate module, `crates/coordinator`.
 //!
 //! This crate connects the locking logic in `lock` with the server bindings in `module-api`. Its state is `Locks`,
 //! which contains the `Engine`. A handler in `commands/` parses its arguments into a request, and calls the engine with

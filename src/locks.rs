@@ -23,7 +23,7 @@ pub(crate) struct Locks {
     /// `lock.max-request-memory`, the size limit of the cache that recognizes retried requests by their `REQID`. The
     /// cache is also limited to an eighth of `maxmemory`.
     pub(crate) max_request_bytes: u64,
-    /// `lock.max-keys`, the maximum number of keys in one command.
+    /// `lock.max-keys`, the maximum number of keys in one `LOCK.MACQUIRE`, `LOCK.MRENEW` or `LOCK.MRELEASE`.
     pub(crate) max_keys: u64,
     /// `lock.max-keep`, the longest time for which a `QUEUE` request may ask to keep its position in the queue.
     pub(crate) max_keep_ms: u64,

@@ -5,7 +5,7 @@ use crate::keys::{is_out_of_memory, write_error};
 use crate::locks::Locks;
 use module_api::{Context, call};
 
-/// The key for write probes. Any name works, since the probes change nothing.
+/// The key for write probes. A user's key of the same name is not harmed, since the probes change nothing.
 const PROBE_KEY: &[u8] = b"redis-lock:doctor";
 
 /// Returns a `LOCK.DOCTOR` line with the cause if the server cannot grant locks because it refuses or delays writes.

@@ -8,7 +8,6 @@ use module_api::{Context, Value, call};
 /// How many slots a cluster has.
 const SLOTS: u16 = 1 << 14;
 
-/// The slot of a key.
 pub(super) fn slot_of(key: &[u8]) -> u16 {
     State::<XMODEM>::calculate(hashed_part(key)) % SLOTS
 }

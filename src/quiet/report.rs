@@ -22,7 +22,7 @@ pub(crate) enum Reason {
 #[derive(Default)]
 pub(crate) struct Report {
     was_promoted: bool,
-    /// Why this server rejected the latest failover proof from the old primary, if it did. Cleared on promotion.
+    /// Why the old primary's failover proof failed its latest verification, if it did. Cleared on promotion.
     rejection: Option<Rejection>,
     /// The reason that was last logged.
     logged: Reason,
@@ -139,7 +139,7 @@ impl Report {
         })
     }
 
-    /// Logs when a pause in granting locks begins or ends, or when its reason changes.
+    /// Logs when this primary pauses or resumes granting locks, or when the reason for the pause changes.
     pub(super) fn log(&mut self, ctx: Context<'_>, quiet: Quiet) {
         let reason = self.reason(quiet);
         if mem::replace(&mut self.logged, reason) == reason {

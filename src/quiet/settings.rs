@@ -60,8 +60,8 @@ pub(super) fn has_needed_replicas(ctx: Context<'_>) -> bool {
     good_replicas(ctx).is_none_or(|good| good >= number(ctx, "min-replicas-to-write", 1))
 }
 
-/// Whether every write is synced to the AOF before its reply, and a restart loads that AOF. With `preload-file`, a
-/// restart loads a backup instead.
+/// Whether the settings show that every write is synced to the AOF before its reply, and a restart loads that AOF. With
+/// `preload-file`, a restart loads a backup instead.
 pub(super) fn forgets_nothing(ctx: Context<'_>) -> bool {
     has_setting(ctx, "appendonly", "yes")
         && has_setting(ctx, "appendfsync", "always")

@@ -18,7 +18,7 @@ pub(crate) struct QuietTimes {
     pub(super) safe_file: Option<SafeFile>,
     /// Whether startup is complete. Set on the first cron tick, which comes after the data is loaded.
     pub(super) is_startup_done: bool,
-    /// Whether every write is synced to the AOF before its reply, and a restart would load that AOF.
+    /// Whether the settings show that every write is synced to the AOF before its reply, and that a restart loads it.
     pub(super) is_durable: bool,
     /// A file that exists while the AOF may lack non-quorum locks.
     pub(super) locks_marker: Marker,

@@ -94,7 +94,7 @@ fn resolve(page: &str, link: &str) -> Option<String> {
     Some(parts.join("/"))
 }
 
-/// Finds the Markdown files that `line` mentions in plain text rather than in a link. Returns the path and anchor of
+/// Finds the project's pages that `line` mentions in plain text rather than in a link. Returns the path and anchor of
 /// each. The anchor is empty unless a section is named, as `page.md#the-heading` or as `"The heading" in page.md`.
 fn mentions(line: &str) -> Vec<(&str, String)> {
     let is_in_path = |char: char| char.is_ascii_alphanumeric() || "-_./$".contains(char);

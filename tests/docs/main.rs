@@ -12,8 +12,8 @@
 //! - `syntax`: must match `LOCK.HELP`.
 //! - `mermaid`: the lock commands and options in a diagram must exist.
 //! - `tree`: the files and folders must exist.
-//! - Programming languages, `yaml` and `dockerfile`: must be an excerpt of a file in [`SOURCES`], which other tests
-//!   cover. The Python blocks of the pages in [`PASTED`] are run directly instead.
+//! - The languages in [`CODE`]: must be an excerpt of a file in [`SOURCES`], which other tests cover. The Python blocks
+//!   of the pages in [`PASTED`] are run directly instead.
 
 // Tests report failure by panicking.
 #![allow(
@@ -168,7 +168,7 @@ fn blocks_in(language: &str) -> Vec<Block> {
     blocks
 }
 
-/// Splits a command line as `redis-cli` does: `"..."` is one word, and may contain escaped quotes.
+/// Splits a command line into words. As in `redis-cli`, `"..."` is one word, and may contain escaped quotes.
 fn split(command: &str) -> Words {
     let mut words: Vec<Vec<u8>> = Vec::new();
     let mut chars = command.chars().peekable();
@@ -774,7 +774,7 @@ fn files_in(folder: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Each block in one of the [`CODE`] languages is an excerpt of a tested file in [`SOURCES`]. The Python blocks of the
+/// Each block in one of the [`CODE`] languages is an excerpt of a file in [`SOURCES`]. The Python blocks of the
 /// [`PASTED`] pages are exempt, since another test runs them directly.
 #[test]
 fn code_is_part_of_what_is_run() {

@@ -4,7 +4,7 @@ use std::fs;
 
 use testkit::root;
 
-/// The files that hard-code the version, each with the text that it must contain. `{}` stands for the version number.
+/// Files that hard-code the version, each with the text that it must contain. `{}` stands for the version number.
 const STATED: [(&str, &str); 12] = [
     ("CHANGELOG.md", "\n## {}\n"),
     ("README.md", "redis-lock_{}-1"),

@@ -93,8 +93,8 @@ on_every_server! {
         assert_eq!(server.call("LOCK.RELEASE k x"), 1);
     }
 
-    /// A request for a held lock gets nil and changes nothing. Like `SET NX`, `LOCK.ACQUIRE` refuses even the current
-    /// holder.
+    /// A request that is refused because the lock is held gets nil and changes nothing. Like `SET NX`, `LOCK.ACQUIRE`
+    /// refuses even the current holder.
     fn a_held_lock_is_refused_and_left_as_it_is(flavour) {
         let server = Server::start(flavour);
         acquire(&server, "k");

@@ -1425,8 +1425,7 @@ on_every_server! {
         assert_eq!(target.call(guard("lock", token, "SET {lock}k v")), "OK");
     }
 
-    /// A token stays valid after `RESTORE`, `COPY` or `RENAME` of the lock, because a guard depends only on the key's
-    /// value.
+    /// A token stays valid after `RESTORE`, `COPY` or `RENAME` of the lock, because it is stored in the key's value.
     fn a_lock_that_is_copied_or_restored_keeps_its_token(flavour) {
         let server = Server::start(flavour);
         let token = take(&server, "lock");
