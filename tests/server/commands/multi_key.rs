@@ -130,7 +130,7 @@ fn ask(server: &Server, client: &mut Raw, key: &str, owner: &str, request: &str)
 
 on_every_server! {
     /// Releasing thousands of locks stays fast while a multi-key request waits for all of them. Each release checks
-    /// whether that request can be granted. If every check read all its locks, the test would take minutes.
+    /// whether that request can be granted. If every check read all its locks, the total cost would be quadratic.
     fn locks_are_given_up_one_by_one_before_a_client_that_waits_for_thousands(flavour) {
         const LOCKS: usize = 5_000;
         let server = Server::start(flavour);
@@ -149,8 +149,8 @@ on_every_server! {
             }
             let started = Instant::now();
             release(&server, &released.join(" "), "a");
-            // Compare with the time that acquiring the locks took. If the release of each lock read all the locks that
-            // the waiter wants, releasing would take thousands of times as long.
+            // The release must not take time quadratic in the number of locks. Acquiring them is linear, so its
+            // duration serves as the baseline.
             assert!(started.elapsed() < 100 * of_taking, "{order}: {:?}", started.elapsed());
             assert!(b.read().as_int() > 0, "{order}");
             release(&server, &keys.join(" "), "b");

@@ -161,7 +161,7 @@ on_every_server! {
     }
 
     /// A holder that asks to wait for its own lock, and cannot re-enter it, gets `DEADLOCK` at once because it would
-    /// wait for itself.
+    /// wait for itself. In a transaction, where it cannot block, it gets nil.
     fn a_client_that_holds_and_asks_to_wait_is_told_of_the_deadlock_at_once(flavour) {
         let server = Server::start(flavour);
         let mut client = server.raw();

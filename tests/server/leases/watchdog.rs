@@ -1,4 +1,4 @@
-//! The watchdog: leases that the server renews for as long as a connection lives.
+//! Tests of the watchdog, which renews a lease on behalf of a connected client.
 
 use testkit::waiters::{HALTS, unload};
 use testkit::{Raw, Reply, Server, Words, on_every_server, unix_millis, wait_until};
@@ -16,7 +16,7 @@ fn watchdogs(server: &Server) -> u64 {
     server.info_number("lock", "lock_watchdogs")
 }
 
-/// The number of holds that the watchdog could not keep renewing, from `lock_lost` in `INFO lock`.
+/// The number of locks that the watchdog has reported as lost, from `INFO lock`.
 fn lost(server: &Server) -> u64 {
     server.info_number("lock", "lock_lost")
 }
@@ -143,8 +143,8 @@ const LENGTHENINGS: [(&str, &str); 4] = [
 const SCRIPTS: [&str; 4] = ["EVAL", "EVALSHA", "FCALL", "EVAL in MULTI"];
 
 on_every_server! {
-    /// `LOCK.WATCHED` lists the selected database's watches sorted by key, one per connection. An entry disappears when
-    /// its hold ends or its connection closes.
+    /// `LOCK.WATCHED` lists the selected database's watched locks, sorted by key. A lock that two connections watch has
+    /// two entries. An entry disappears when its lock is released or its connection closes.
     fn watched_holds_are_shown(flavour) {
         let server = Server::start(flavour);
         let mut alice = server.raw();
@@ -799,7 +799,7 @@ on_every_server! {
         }
     }
 
-    /// After a restart or a failover, the watchdog no longer renews a lock. The client still holds the lock, and can
+    /// After a restart or a failover, the watchdog no longer renews a lock. A client that still holds the lock can
     /// start the watchdog again with `LOCK.RENEW ... WATCHDOG`.
     fn a_server_that_starts_or_is_promoted_knows_no_watch(flavour) {
         let server = Server::start(flavour);
@@ -857,7 +857,7 @@ on_every_server! {
         wait_until("the lease to expire", || server.call("EXISTS k") == 0);
     }
 
-    /// If the watchdog cannot write its renewals, it closes the holder's connection before the lease ends. It must do
+    /// If writes stay paused or refused, the watchdog closes the holder's connection before the lease ends. It must do
     /// so even while the module's timer is also waiting to grant another lock (`other`).
     fn a_connection_is_closed_before_its_lease_ends_when_renewals_stay_refused(flavour) {
         for (halt, go_on) in HALTS {

@@ -4,8 +4,8 @@ use std::thread;
 
 use testkit::{Flavour, Server, on_every_server, wait_until};
 
-/// Starts a server with I/O threads. The tests need those threads to extract the keys of commands, if the server
-/// supports that. Redis 8.4 and later do so in standalone mode; other servers are started in cluster mode.
+/// Starts a server whose I/O threads extract the keys of commands, if it supports that. Redis 8.4 and later do this
+/// even in standalone mode. Other servers are started in cluster mode, where the keys are needed to find the slot.
 pub(crate) fn with_io_threads(flavour: Flavour) -> Server {
     let mut builder = Server::build(flavour).config("io-threads", "4");
     if !flavour.is_redis() {
