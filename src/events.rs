@@ -160,7 +160,7 @@ impl Subscriptions {
 pub(crate) enum Change {
     /// A client deleted, renamed or moved the key.
     Deleted,
-    /// The key was evicted, or members were removed from its sorted set.
+    /// The key was evicted, or a `ZREM*` command removed members from its sorted set.
     Lost,
     Other,
 }

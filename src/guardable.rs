@@ -25,8 +25,8 @@ pub(crate) struct Guarded {
     waits_for_replicas: bool,
 }
 
-/// The cache's size limit. Each upper- and lower-case spelling is a separate entry, so it would otherwise grow without
-/// bound.
+/// The cache's size limit. Each mix of upper and lower case in a name is a separate entry, so a client could otherwise
+/// make the cache very large.
 const MAX_KNOWN: usize = 1_000;
 
 impl Guardable {

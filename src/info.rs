@@ -94,7 +94,8 @@ const HOLD_BUCKETS: [&CStr; BOUNDS_MS.len()] = [
     c"hold_ms_le_600000",
 ];
 
-/// The `INFO lock` fields for wait and hold times. Locks that match `lock.long-held-keys` are not counted.
+/// The `INFO lock` fields for the oldest wait and the histograms of wait and hold times. Locks that match
+/// `lock.long-held-keys` are not counted.
 pub(crate) fn durations(locks: &Locks) -> Vec<(&'static CStr, u64)> {
     let monitor = &locks.engine.monitor;
     let (waits, holds) = (&monitor.wait_times, &monitor.hold_times);

@@ -42,7 +42,7 @@ impl Command<Locks> for Contended {
     }
 }
 
-/// Adds the keys that have quorum waiters to `locks`, and keeps the `count` entries with the most waiters.
+/// Merges the queues that this server keeps as a quorum node into `locks`, and keeps the `count` longest.
 fn add_those_of_quorum(locks: &mut Vec<(Rc<[u8]>, usize)>, module: &Locks, count: usize) {
     let of_quorum = module.node.contended().take(count);
     locks.extend(of_quorum.map(|(key, waiters)| (Rc::clone(key), waiters)));

@@ -40,8 +40,8 @@ impl Command<Locks> for Queue {
         let now = monotonic_clock().as_millis();
         let own = module.engine.waits.queue_of(lock);
         let own = own.map(|waiter| describe(waiter, now));
-        // List this server's own waiters before quorum waiters, which is the order of service: a node does not vote on
-        // a lock while its own clients are waiting for it.
+        // List this server's own waiters before quorum waiters, which is the order of service: a node does not grant a
+        // lock to a new quorum request while its own clients are waiting for it.
         let lines = own.chain(queue_lines(module, lock));
         let count = options.count.unwrap_or(DEFAULT_COUNT);
         Ok(Reply::Array(lines.take(count).collect()))

@@ -39,7 +39,7 @@ impl Deprecated {
     }
 }
 
-/// The file that this module was loaded from. `None` if the `MODULE` command is disabled.
+/// The file that this module was loaded from, according to `MODULE LIST`.
 fn own_path(ctx: Context<'_>) -> Option<PathBuf> {
     let modules = call(ctx, c"MODULE", c"", &[b"LIST"]);
     let own = modules

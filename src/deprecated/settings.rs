@@ -50,7 +50,7 @@ pub(crate) const SETTINGS: &[Setting<Locks>] = &[
 ];
 
 /// Synchronizes each deprecated `lock.quorum-NAME` setting with `quorum.NAME`, after a `CONFIG SET` or a module load.
-/// Does nothing until one of the deprecated settings has been set.
+/// Does nothing until one of the deprecated settings has been changed from its default.
 pub(crate) fn on_event(ctx: Context<'_>, locks: &mut Locks, event: &Event<'_>) {
     let is_loading = match event {
         Event::ModuleLoaded => true,
@@ -76,7 +76,7 @@ pub(crate) fn on_event(ctx: Context<'_>, locks: &mut Locks, event: &Event<'_>) {
 }
 
 /// Gives the alias `lock.quorum-NAME` and the coordinator's `quorum.NAME` the same value. The most recently set value
-/// wins. At load time the order is unknown, so `quorum.NAME` wins if both are set.
+/// wins. At load time the order is unknown, so `quorum.NAME` wins unless it has its default value.
 fn sync(
     ctx: Context<'_>,
     locks: &mut Locks,

@@ -31,7 +31,7 @@ pub(super) struct Facts {
     pub(super) blocked: u64,
     pub(super) max_blocked: u64,
     pub(super) has_event_db_bug: bool,
-    /// How many milliseconds the wall clock has jumped since the module was loaded.
+    /// The net jump of the wall clock since the module was loaded, in milliseconds. Negative means backwards.
     pub(super) clock_step_ms: i64,
 }
 
@@ -58,7 +58,7 @@ pub(super) enum AppendOnly {
     On,
 }
 
-/// The largest clock jump that is not reported. Such a jump is harmless for leases of several seconds.
+/// The largest clock jump that is not reported. Such a jump is small compared with leases of several seconds.
 const SMALL_STEP_MS: u64 = 1_000;
 
 /// The lowest `tcp-keepalive` that is reported as too slow for `WATCHDOG`. The server needs twice the keepalive time to

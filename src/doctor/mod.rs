@@ -32,7 +32,7 @@ const COMPARED: [&str; 9] = [
     "quorum.nodes",
 ];
 
-/// Further settings that are checked for surviving a restart. They may differ between servers, so
+/// Further settings, checked to warn if a restart would undo them. They may differ between servers, so
 /// `LOCK.DOCTOR SETTINGS` omits them.
 const UNCOMPARED: [&str; 3] = ["replica-read-only", "timeout", "tcp-keepalive"];
 

@@ -25,8 +25,8 @@ const PROTECTIONS: [(&str, &str); 11] = [
     ("tcp-keepalive", "300"),
 ];
 
-/// Compares the running settings with the startup configuration. Returns a report line if a restart would undo settings
-/// or lose data, or if the configuration cannot be read.
+/// Compares the running settings with the startup configuration, to warn about a restart that would undo settings or
+/// lose data.
 pub(super) fn unsaved(
     startup: &Startup,
     running: &[(&str, String)],
@@ -148,7 +148,7 @@ fn elsewhere(startup: &Startup) -> impl Iterator<Item = (&Directive, &'static st
 }
 
 /// Describes `line` if it is a `loadmodule` or `user` directive, and returns `None` otherwise. `CONFIG REWRITE` always
-/// writes these directives, and the server fails to start if one occurs twice.
+/// writes these directives, and the server fails to start if the same module or user is declared twice.
 fn allowed_once(line: &Directive) -> Option<String> {
     let first = line.values.first()?;
     match line.name.as_str() {

@@ -74,7 +74,8 @@ impl Startup {
         startup
     }
 
-    /// The value that a setting would get at the next start. `None` if the configuration does not mention it.
+    /// The value of a single-valued setting in the startup configuration, if any. The last directive with this name
+    /// wins.
     pub(crate) fn value(&self, name: &str) -> Option<&str> {
         let last = self.directives.iter().rfind(|line| line.name == name)?;
         last.values.first().map(String::as_str)
@@ -124,8 +125,8 @@ fn text(path: &Path) -> Option<String> {
     (file.limit() > 0).then(|| String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Expands an `include` pattern with one `*` in its file name, such as `conf.d/*.conf`. Any other path is returned
-/// unchanged, so an unsupported pattern is later reported as an unreadable file.
+/// Expands an `include` pattern whose only wildcard is one `*` in the file name, such as `conf.d/*.conf`. Any other
+/// path is returned unchanged, so an unsupported pattern is later reported as an unreadable file.
 fn expand(pattern: &Path) -> Vec<PathBuf> {
     let name = pattern.file_name().unwrap_or_default().to_string_lossy();
     let Some((start, end)) = name

@@ -25,7 +25,7 @@ pub(crate) struct Holder {
 pub(crate) struct Holders {
     pub(crate) is_held: bool,
     pub(crate) number: usize,
-    /// The latest deadline of any holder.
+    /// When the lock's key expires, if the lock is held and has a TTL.
     pub(crate) deadline: Option<Deadline>,
     /// The holder's token, or the highest token of a shared lock.
     pub(crate) token: Option<Token>,
@@ -172,7 +172,7 @@ pub(super) fn renew(key: &mut Key<'_>, owner: Owner<'_>, deadline: Deadline) {
     }
 }
 
-/// Whether a key holds a lock that this module granted.
+/// Whether a key contains a lock in one of this module's own formats.
 pub(crate) fn is_own_lock(key: &KeyView<'_>) -> bool {
     match key.kind() {
         Some(Kind::String) => Record::parse(key.string()).is_some(),

@@ -44,7 +44,7 @@ fn name_of(event: LockEvent) -> &'static CStr {
 /// Access to the server's keys during one command or callback.
 ///
 /// The last key used stays open, since most commands use only one. It is closed before another key is opened or a
-/// server command is called.
+/// server command is run on the key.
 pub(crate) struct Keys<'c> {
     ctx: Context<'c>,
     /// The command's key argument. Reusing the server's string avoids an allocation.

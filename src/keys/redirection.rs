@@ -5,7 +5,7 @@ use lock::refusal::Refusal;
 use module_api::{Context, call};
 use std::str::from_utf8;
 
-/// The error for waiters on a key that this node no longer serves: the `MOVED` or `ASK` that a new request would get.
+/// Builds the error that redirects the waiters for a key that this node no longer serves, normally `MOVED` or `ASK`.
 pub(super) fn redirection(ctx: Context<'_>, key: &[u8]) -> Refusal {
     let slot = slot_of(key);
     let nodes = call(ctx, c"CLUSTER", c"", &[b"NODES"]);
@@ -15,7 +15,7 @@ pub(super) fn redirection(ctx: Context<'_>, key: &[u8]) -> Refusal {
     find(nodes, slot, &preferred).unwrap_or(Refusal::TryAgain)
 }
 
-/// Finds a slot's owner or migration target in the output of `CLUSTER NODES`, whose lines are
+/// Builds the `MOVED` or `ASK` error for `slot` from the output of `CLUSTER NODES`, whose lines are
 /// `<id> <ip:port@cport[,hostname]> <flags> <primary> <ping> <pong> <epoch> <state> <slot> ...`
 fn find(nodes: &str, slot: u16, preferred: &str) -> Option<Refusal> {
     let fields = nodes.lines().map(|line| line.split(' ').collect());

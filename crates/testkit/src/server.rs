@@ -106,7 +106,7 @@ impl Home {
         }
     }
 
-    /// Whether the server ended because another process has its port.
+    /// Whether the log reports that a port was already in use.
     pub(super) fn found_its_port_taken(&self) -> bool {
         self.log().contains("Address already in use")
     }
@@ -254,8 +254,7 @@ impl Server {
         connection
     }
 
-    /// Sends a command on this handle's default connection, in database 0, and reads the reply. See [`ToWords`] for the
-    /// accepted types.
+    /// Sends a command on this handle's default connection and reads the reply. See [`ToWords`] for the accepted types.
     pub fn call(&self, command: impl ToWords) -> Reply {
         self.connection
             .lock()

@@ -17,14 +17,15 @@ pub struct Snapshot(BTreeMap<(u32, Vec<u8>), Entry>);
 pub struct Entry {
     /// The type, as `TYPE` names it.
     pub kind: String,
-    /// The elements, sorted if the type is unordered. For streams and other types, the `DUMP` payload.
+    /// The value or its elements, sorted if they have no order. Types that the harness cannot read, such as streams,
+    /// are represented by their `DUMP` payload.
     pub value: Words,
     /// The expiry time in Unix milliseconds, or -1 for none.
     pub expires: i64,
 }
 
 impl Snapshot {
-    /// Reads all keys of `server`. A key that expires meanwhile is left out.
+    /// Reads all keys of `server`. The read is not atomic.
     pub(super) fn of(server: &Server) -> Self {
         Self::read(&mut server.raw())
     }

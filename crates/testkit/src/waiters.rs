@@ -2,7 +2,7 @@
 
 use crate::{Raw, Server, wait_until};
 
-/// A ttl in milliseconds that outlasts any test.
+/// A TTL in milliseconds, for leases that should not expire during a test.
 pub const LONG: i64 = 100_000;
 
 /// Two ways to stop a server's writes, each with the command that resumes them: pausing clients, and requiring more
@@ -30,7 +30,7 @@ pub fn wait_in(server: &Server, client: &mut Raw, owner: &str, timeout: i64) {
     });
 }
 
-/// The owners that wait for `k`, in order.
+/// The owners of the first 1,000 waiters for `k`, in queue order.
 pub fn queue(server: &Server) -> Vec<String> {
     let queue = server.call("LOCK.QUEUE k COUNT 1000");
     let owners = queue.items().iter().map(|line| line.field("owner"));

@@ -28,8 +28,8 @@ pub(crate) fn no_lock(time: u64) -> Reply {
     Reply::Array(vec![reply::done(Done::NoLock), Reply::unsigned(time)])
 }
 
-/// Like [`run`], but calls `missing` to build the reply if this node no longer has the owner's lock. The last argument
-/// of `missing` says whether other owners hold the lock in shared mode.
+/// Like [`run`], but calls `missing` to build the reply if the lock is free or has only other readers. The last
+/// argument of `missing` is true if there are such readers.
 pub(crate) fn run_with(
     ctx: Context<'_>,
     mut args: Args<'_>,

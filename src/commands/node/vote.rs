@@ -8,7 +8,7 @@ use module_api::{Args, Context, Reply};
 use quorum::attempt::Attempt;
 use quorum::node::Ballot;
 
-/// Votes for an attempt to acquire a quorum lock, by granting the lock on this node.
+/// Votes on an attempt to acquire a quorum lock. A vote in favour grants the lock on this node.
 pub(crate) fn run(
     ctx: Context<'_>,
     mut args: Args<'_>,
