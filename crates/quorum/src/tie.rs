@@ -2,7 +2,7 @@
 //!
 //! Concurrent requests can each get some votes and none a majority. So a refused request that got a vote retries. From
 //! then on it is in the nodes' queues like a blocking request, and a node that undoes its vote reserves the lock for
-//! it. The earliest request therefore gets a vote in every round, and eventually wins. The other requests give up after
+//! it. The earliest request therefore keeps getting votes, and normally wins. The other requests normally give up after
 //! a round in which they get no vote.
 //!
 //! A node that refuses a request's first `VOTE` does not queue the request. Otherwise a request that gives up after its
@@ -74,8 +74,8 @@ impl Tie {
         self.is_repeated() || !self.refused.contains(node)
     }
 
-    /// Returns the nodes that the round should stop waiting for. These are the nodes that have not replied, provided
-    /// that all of them are `down`, and that a majority has granted or refused the lock but too few have granted it.
+    /// Returns the nodes that the round should stop waiting for. Once a majority has voted, but too few in favour, the
+    /// missing replies are not worth waiting for if they are all from nodes in `down`.
     ///
     /// From round number `ROUNDS` on, returns the empty set. The request is then about to give up, so it waits in case
     /// a node in `down` has recovered.

@@ -22,9 +22,9 @@ impl Turn {
         self.is_notified = false;
     }
 
-    /// Returns the nodes on which the lock is free, if they are a minority. Another client then probably holds the
-    /// lock, and its next renewal will restore its hold on these nodes. A vote for this waiter would keep the hold from
-    /// being restored, so the caller undoes the waiter's votes on these nodes at once.
+    /// Returns the nodes on which the lock is free, if they are a non-empty minority. Another client then probably
+    /// holds the lock, and its next renewal will restore its hold on these nodes. A vote for this waiter would keep the
+    /// hold from being restored, so the caller undoes the waiter's votes on these nodes at once.
     ///
     /// Returns `None` until some node has voted for this request in a failed round. Before that, a minority usually
     /// just means that the lock was released, and a nearby node's notification arrived before the others.

@@ -259,7 +259,7 @@ fn free_ports() -> impl Iterator<Item = u16> {
     iter::repeat_with(free_port).take(20)
 }
 
-/// Finds a free port, a different one on each call. The port is below the range that the kernel uses for outgoing
+/// Finds a free port. Successive calls cycle through a range below the ports that the kernel normally uses for outgoing
 /// connections. Otherwise such a connection could take the port while the server that owns it is restarting.
 pub fn free_port() -> u16 {
     const FIRST: u16 = 12_000;

@@ -11,8 +11,9 @@ pub fn unix_micros() -> i64 {
     i64::try_from(now.as_micros()).unwrap()
 }
 
-/// An upper bound of any server's current Unix time, in microseconds. Adds 1 ms to the machine's time, because the
-/// clock of Valkey 9.1 can be that far ahead: see [`Flavour::clock_ahead_ms`](crate::Flavour::clock_ahead_ms).
+/// An upper bound of the current Unix time on a server without a fake clock, in microseconds. Adds 1 ms to the
+/// machine's time, because the clock of Valkey 9.1 can be that far ahead: see
+/// [`Flavour::clock_ahead_ms`](crate::Flavour::clock_ahead_ms).
 pub fn latest_server_micros() -> i64 {
     unix_micros() + 1_000
 }

@@ -9,8 +9,8 @@ pub struct Described {
     pub complexity: &'static str,
     /// The arguments as `redis-cli` shows them.
     pub syntax: &'static str,
-    /// The arguments as `COMMAND DOCS` describes them: the name, the type and, for an option, its keyword. The keyword
-    /// is empty for a required argument, and `...` for an optional one that can be repeated.
+    /// Each argument's name, type and keyword, from which the expected reply of `COMMAND DOCS` is built. The keyword is
+    /// empty for a required argument, and `...` for an optional one that can be repeated.
     pub args: &'static [(&'static str, &'static str, &'static str)],
     pub arity: i64,
     pub flags: &'static str,

@@ -54,12 +54,12 @@ impl Server {
         });
     }
 
-    /// The number of keys in database 0.
+    /// The number of keys, according to `DBSIZE`.
     pub fn dbsize(&self) -> i64 {
         self.call("DBSIZE").as_int()
     }
 
-    /// The counters for a command, all zero when it never ran.
+    /// The counters for a command. All are zero if `INFO commandstats` does not list it.
     pub fn command_stats(&self, command: &str) -> CommandStats {
         let info = self.info("commandstats");
         // Compare case-insensitively, since module commands keep the case in which they were registered.
@@ -95,8 +95,9 @@ impl Server {
 
     /// All commands in the append-only file. See [`ServerBuilder::aof`](crate::ServerBuilder::aof).
     pub fn aof_commands(&self) -> Vec<Words> {
-        // The server writes pending commands to the append-only file before it sends any reply. So once this `PING`
-        // returns, the file contains all earlier writes, including those made by the module's timers.
+        // As `ServerBuilder::aof` configures it, the server writes pending commands to the append-only file before it
+        // sends any reply. So once this `PING` returns, the file contains all earlier writes, including those made by
+        // the module's timers.
         self.call("PING");
         aof::commands(self.dir())
     }

@@ -71,7 +71,6 @@ fn coordinator_beside(library: &Path) -> PathBuf {
     library.with_file_name(format!("{DLL_PREFIX}redis_quorum{DLL_SUFFIX}"))
 }
 
-/// Returns the file's modification time.
 fn modified(path: &Path) -> Option<SystemTime> {
     fs::metadata(path).and_then(|file| file.modified()).ok()
 }

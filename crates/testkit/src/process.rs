@@ -74,7 +74,6 @@ impl Process {
         }
     }
 
-    /// The process id.
     pub(super) fn id(&self) -> u32 {
         self.child.id()
     }
@@ -200,7 +199,6 @@ pub(crate) fn show_log(path: &Path) {
     eprintln!("{}", log_tail(&read_log(path)));
 }
 
-/// What a server has logged.
 pub(super) fn read_log(path: &Path) -> String {
     let log = fs::read(path).unwrap_or_default();
     String::from_utf8_lossy(&log).into_owned()

@@ -15,7 +15,6 @@ pub enum Reply {
     Simple(String),
     /// An error message, which begins with its code, such as `ERR`.
     Error(String),
-    /// An integer.
     Int(i64),
     /// A string of any bytes.
     Bulk(Vec<u8>),
@@ -25,17 +24,16 @@ pub enum Reply {
     NilArray,
     /// The nil of RESP3, `_`.
     Null,
-    /// An array.
     Array(Vec<Reply>),
     /// A RESP3 map, with its entries in the order received.
     Map(Vec<(Reply, Reply)>),
-    /// A set of RESP3.
+    /// A RESP3 set.
     Set(Vec<Reply>),
     /// A RESP3 push message.
     Push(Vec<Reply>),
-    /// A boolean of RESP3.
+    /// A RESP3 boolean.
     Bool(bool),
-    /// A floating point number of RESP3.
+    /// A RESP3 floating point number.
     Double(f64),
     /// A RESP3 verbatim string: its three-letter format and its text.
     Verbatim(String, Vec<u8>),
@@ -109,7 +107,7 @@ impl Reply {
         value.unwrap_or_else(|| panic!("no field `{name}` in {self:?}"))
     }
 
-    /// Converts an array of strings to [`Words`]. Panics on other types.
+    /// Converts the reply's [`items`](Self::items), which should be strings, to [`Words`].
     pub fn to_words(&self) -> Words {
         Words(
             self.items()
@@ -160,7 +158,6 @@ impl Reply {
     }
 }
 
-/// Reads `count` replies.
 fn read_many(from: &mut impl BufRead, count: usize) -> io::Result<Vec<Reply>> {
     (0..count).map(|_| Reply::read(from)).collect()
 }

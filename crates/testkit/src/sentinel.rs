@@ -162,7 +162,7 @@ struct Sentinel {
 }
 
 impl Sentinel {
-    /// Starts a Sentinel with short polling periods, so that a failover takes about a second instead of half a minute.
+    /// Starts a Sentinel with short polling periods, to speed up failovers.
     ///
     /// `PUBLISH-PERIOD` is kept longer than the others. A Sentinel that sees a promoted replica waits four such periods
     /// to hear of the failover from the other Sentinels. If it hears nothing in that time, it demotes the new primary.

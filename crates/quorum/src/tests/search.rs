@@ -88,7 +88,7 @@ const EPOCH: u64 = 10;
 
 const ALL: &[usize] = &[0, 1, 2];
 
-/// The default setup: three fresh nodes and clocks that agree. At most one message is delayed across a tick.
+/// The default setup: three fresh nodes and clocks that agree.
 const PLAIN: Setup = Setup {
     scripts: [&[], &[]],
     shares: [false; 2],
@@ -139,7 +139,7 @@ struct Client {
     rounds: Vec<Rc<Running>>,
     /// The token of its last grant.
     token: Option<Token>,
-    /// The first tick at which the client no longer relies on its lock.
+    /// The client relies on its lock while the current tick is less than this value.
     until: u32,
 }
 
@@ -149,7 +149,8 @@ struct World {
     now: u32,
     nodes: Vec<Node>,
     clients: [Client; 2],
-    /// The client and token of the most recent successful acquire or renewal, to check that tokens rise.
+    /// The client and token of the most recent successful acquire or renewal, to check that tokens rise. Unused if both
+    /// clients are readers.
     last: Option<(usize, Token)>,
     repeats: u8,
     losses: u8,
@@ -222,7 +223,7 @@ impl fmt::Debug for Violation {
     }
 }
 
-/// Visits every state that can be reached, and counts them.
+/// Explores the states of `setup` breadth first. Returns the number of states seen, or the first violation.
 fn search(setup: &Setup) -> Result<usize, Box<Violation>> {
     let mut seen: HashSet<u64, BuildHasherDefault<Hashed>> = HashSet::default();
     let mut level = vec![World::new(setup)];
@@ -701,7 +702,7 @@ impl World {
             })
     }
 
-    /// Whether delivering `mail` can no longer have an effect, so that the search can skip it.
+    /// Whether delivering `mail` is known to have no further effect, so that the search can skip it.
     fn is_dead(&self, client: usize, running: &Running, link: usize, mail: Mail) -> bool {
         if self.repeats > 0 {
             return false;
@@ -725,12 +726,12 @@ impl World {
                 usize::from(hold.owner) == client
             })
         };
-        // `holds` uses `link` as a node index, which is correct only if both clients use all nodes (`is_symmetric`). In
+        // `holds` uses `link` as a node index, which is correct when both clients use all nodes (`is_symmetric`). In
         // other setups, assume that the message can still have an effect.
         self.is_symmetric && !is_awaited && !grants(mail.message) && !holds() && !may_be_granted()
     }
 
-    /// The number of undelivered messages to nodes, not counting those that can no longer have an effect.
+    /// The number of undelivered messages to nodes, not counting those that `is_dead` lets the search skip.
     fn on_their_way(&self) -> usize {
         let mut count = 0;
         for (client, state) in self.clients.iter().enumerate() {

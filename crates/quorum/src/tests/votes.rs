@@ -354,7 +354,7 @@ fn record(id: Option<&[u8]>, holds: u64) -> Vec<u8> {
     record.encode().to_vec()
 }
 
-/// Matches any hold of the owner `o`.
+/// Identifies the owner `o` in a renewal or release, without requiring a particular token.
 fn holder() -> Holder<'static> {
     Holder {
         owner: Owner::new(b"o").expect("in range"),

@@ -64,7 +64,8 @@ enum Fault {
     Disorder,
     /// A non-blocking client gives up after its first round.
     AsksOnce,
-    /// After a round without a vote, a non-blocking client gives up without waiting for the outstanding replies.
+    /// A non-blocking client whose round failed with no vote in its favour gives up without waiting for the outstanding
+    /// replies.
     Hasty,
 }
 
@@ -299,7 +300,7 @@ impl World {
             Event::Arrive(number, node) => {
                 let mail = self.clients[number].to[node].pop_front();
                 self.arrive(setup, number, node, mail.expect("a message"));
-                // Deliver the reply at once, unless a notification is queued ahead of it.
+                // Deliver the reply at once if nothing else is in flight from this node to the client.
                 let from = &mut self.clients[number].from[node];
                 if from.len() == 1
                     && let Some(reply) = from.pop_front_if(|back| matches!(back, Back::Reply(..)))
