@@ -23,7 +23,7 @@ struct Outage {
 
 impl Outage {
     fn begin(flavour: Flavour, allows_migration: &str) -> Self {
-        // The first shard is the one that will fail. The second has a spare replica, which can migrate to any primary
+        // The first shard is the one that will fail. The second has a spare replica, which can migrate to a primary
         // that has none. The third shard therefore needs a replica of its own, or the spare would migrate there before
         // the outage.
         let [shard, spares, voters] = shards::start([3, 3, 2], || {

@@ -36,8 +36,9 @@ pub(super) fn start<const SHARDS: usize>(
         };
         assert_eq!(shard[0].call(slots), "OK");
         for replica in &shard[1..] {
-            // A Valkey replica sends its node id when it connects, and the primary ignores an id that it does not know
-            // yet. At shutdown, the primary would then not fail over to that replica.
+            // Wait before starting replication. A Valkey replica sends its node id when it connects, and the primary
+            // ignores an id that it does not know yet. At shutdown, the primary would then not fail over to that
+            // replica.
             eventually("the primary to know the replica", || {
                 let nodes = shard[0].call("CLUSTER NODES");
                 nodes.as_text().contains(&id(replica))

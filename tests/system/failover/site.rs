@@ -88,7 +88,8 @@ pub(super) fn ask(server: &Server, request: &str) -> Reply {
     })
 }
 
-/// Reads an `INFO` field on a new connection. Returns an empty string if the field is missing.
+/// Reads a field of `INFO replication persistence lock` on a new connection. Returns an empty string if the field is
+/// missing.
 pub(super) fn field(server: &Server, name: &str) -> String {
     let info = wait_for("an answer", || {
         let mut connection = server.raw();

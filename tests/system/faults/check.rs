@@ -15,7 +15,8 @@
 //!   re-entry: the lock may then be free one release early.
 //! - **`WATCHDOG`**: a hold lasts for as long as its connection is seen to be open.
 //! - **Leases** never exceed `lock.max-ttl`. Once a holder knows of its grant, the lease must not exceed the longest
-//!   ttl that it requested either, unless a failover may have lost its writes or the grant may be from another server.
+//!   ttl that it requested or was notified of either, unless a failover may have lost its writes or the grant may be
+//!   from another server.
 //! - **Guarded [counters]** must match the number of increments made through `LOCK.GUARD`. An increment may be missing
 //!   if it got no reply, or if a failover may have lost it.
 
@@ -28,7 +29,7 @@ use super::history::{Break, History, Kind, Leap, MS, Mode, NEVER, Op, Outcome};
 /// The rule that a violation breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rule {
-    /// Two holds of one lock definitely overlapped, and at least one of them was exclusive.
+    /// A lock was granted while a conflicting hold definitely existed.
     Overlap,
     /// A lock definitely had more holders than the `LIMIT` of its latest grant allows.
     OverLimit,
@@ -96,8 +97,8 @@ struct Hold {
     replicated_lease: u64,
     /// The number of this hold's re-entries that a failover may have lost.
     doubtful: u64,
-    /// The longest ttl that the owner requested for this hold, in milliseconds. `u64::MAX` if the grant may have come
-    /// from another server, since the lease can then be longer than requested.
+    /// The longest ttl recorded for this hold, in milliseconds. `u64::MAX` if the grant may have come from another
+    /// server, since the lease can then be longer than requested.
     longest_ttl: u64,
 }
 
@@ -287,9 +288,8 @@ impl Checker<'_> {
     }
 
     fn check_lease(&mut self, op: &Op, max_ttl: u64, hold: Option<Hold>) {
-        // A lease must not exceed the longest ttl that its holder requested, with one exception. A queued request can
-        // be granted a longer lease, which the client's retry then shortens, and a failover may lose that retry. So if
-        // any of the holder's writes may have been lost, check only against `max_ttl`.
+        // A queued request can be granted a longer lease than it asked for. The client's retry shortens the lease, but
+        // a failover may lose that retry. So while a lost write may affect the lease, check only against `max_ttl`.
         let claimed = hold.filter(|hold| hold.replicated_lease == NEVER);
         let longest = claimed.map_or(max_ttl, |hold| hold.longest_ttl.min(max_ttl));
         // A lock without a TTL reports -1, which is also a violation.
@@ -479,7 +479,7 @@ impl Checker<'_> {
         }
     }
 
-    /// Checks that waiters were granted in the observed queue order. `holds` must be sorted by lock.
+    /// Checks that waiters were granted in the observed queue order.
     fn check_order(&mut self, holds: &[Hold]) {
         let mut waits: HashMap<(u32, usize), Vec<&Op>> = HashMap::new();
         for op in &self.history.ops {

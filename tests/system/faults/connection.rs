@@ -40,7 +40,7 @@ impl Connection {
         self.stream.write_all(request)
     }
 
-    /// Reads all available bytes. Returns false if the connection has closed.
+    /// Reads from the socket into the buffer, without blocking. Returns false if a read fails or reports end of file.
     pub(super) fn receive(&mut self) -> bool {
         let mut bytes = [0; 4096];
         loop {
@@ -58,7 +58,7 @@ impl Connection {
         }
     }
 
-    /// Parses the next reply, if it has arrived completely.
+    /// Takes the next reply from the buffer. Returns `None` if the caller should wait for more bytes.
     pub(super) fn next_reply(&mut self) -> Option<Reply> {
         if !self.received.ends_with(b"\r\n") {
             return None;

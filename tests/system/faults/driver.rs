@@ -33,7 +33,7 @@ const REST: u64 = 3 * MS;
 /// How long a client backs off after `QUIET` or `NOREPLICAS`.
 const LONG_REST: u64 = 500 * MS;
 
-/// The interval between requests of the caretaker, the client that inspects locks and cleans up.
+/// The minimum interval between requests of the caretaker, the client that inspects locks and cleans up.
 const ROUND: u64 = MS / 2;
 
 /// How long `Driver::drain` waits for the clients to finish their requests and release their locks.
@@ -42,7 +42,7 @@ const DRAIN: u64 = 60_000 * MS;
 /// The server behaviour that clients must expect in a scenario.
 #[derive(Clone, Copy)]
 pub(super) struct Manners {
-    /// The allowed error codes, in addition to `DEADLOCK`.
+    /// The error codes that the scenario's faults may cause.
     pub(super) errors: &'static [&'static str],
     /// Whether the locks are spread over a cluster, which rules out multi-key requests.
     pub(super) is_cluster: bool,
@@ -163,7 +163,7 @@ impl<'a> Driver<'a> {
         Ok(driver)
     }
 
-    /// Runs one iteration: idle clients send a request, and available replies are processed.
+    /// Runs one iteration of the event loop: sends the requests that are due, and processes available replies.
     pub(super) fn turn(&mut self) {
         if self.stage.are_all_to_move() {
             (0..self.clients.len()).for_each(|index| self.die(index));
@@ -189,7 +189,7 @@ impl<'a> Driver<'a> {
         self.stage.count_done(self.history.ops.len() - before);
     }
 
-    /// The number of recorded requests.
+    /// The number of requests recorded since the last `drain`.
     pub(super) fn done(&self) -> usize {
         self.history.ops.len()
     }
@@ -651,7 +651,7 @@ impl<'a> Driver<'a> {
             "DEADLOCK" | "OOM" | "QUEUEFULL" => {}
             "QUIET" | "NOREPLICAS" => self.clients[index].rests_until = returned + LONG_REST,
             _ => {
-                // The server is not the primary, or is not ready yet.
+                // Reconnect after a pause, since the server may have been demoted or may not be ready yet.
                 self.close(index, connection);
                 self.rest(index);
             }

@@ -92,7 +92,7 @@ pub(super) enum Outcome {
     Answer(i64),
     /// The value of a counter, or the length of a lease.
     Value(i64),
-    /// An error, which means that nothing was done.
+    /// The request failed. The checker assumes that it had no effect.
     Refused,
 }
 

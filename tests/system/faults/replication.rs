@@ -31,7 +31,6 @@ fn full_copy(class: &str, flavour: Flavour, is_diskless: &str) {
     nobody_waits(&primary);
 }
 
-/// Whether the server is a primary with an online replica.
 fn has_replica(server: &Server) -> bool {
     let info = server.info("replication");
     info["role"] == "master"

@@ -19,7 +19,7 @@ use testkit::{Flavour, Server};
 /// The default number of requests.
 const OPERATIONS: usize = 2_000;
 
-/// Requests per round. The history is checked and cleared after each round.
+/// The number of requests after which a long run ends a round. The history is checked and cleared after each round.
 const ROUND: usize = 100_000;
 
 /// The minimum number of faults injected per round.
@@ -130,9 +130,8 @@ impl Findings {
         self.violations.extend(check(&history));
         self.odd.extend(odd);
         if self.violations.is_empty() {
-            // The history is valid. For the statistics, estimate how many holds the faults cut short. Remove the
-            // server-wide faults and clock jumps from the history and check it again: without that excuse, those holds
-            // are reported as violations.
+            // For the statistics, estimate how many holds the faults cut short. Check the history again without its
+            // server-wide faults and clock jumps, so that the checker reports holds that ended early as violations.
             history.breaks.retain(|of| of.key.is_some());
             history.leaps.clear();
             self.ended += check(&history).len();

@@ -125,9 +125,8 @@ impl Replicated {
         stage.end_change();
     }
 
-    /// Crashes the primary while it has unreplicated grants, and promotes a replica. Returns whether the new primary
-    /// accepted writes before the old leases ended. Only then could it have granted a lock to a second holder, so a
-    /// result of false means that the attempt should be repeated.
+    /// Crashes the primary while it has unreplicated grants, and promotes a replica. Returns false if the attempt
+    /// should be repeated, because old leases may have expired before the new primary accepted writes.
     fn crash(&mut self, restarts: bool, stage: &Stage, random: &mut Random) -> bool {
         stage.pin_holders();
         let replicated = self.shard.replicate(stage);

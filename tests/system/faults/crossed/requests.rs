@@ -330,7 +330,7 @@ impl<'a> Requests<'a> {
     }
 }
 
-/// Records the final value of each lock's counter, and asserts that each was incremented at least once.
+/// Records the final value of each counter, and asserts that each was incremented at least once.
 pub(super) fn read_counters(stage: &Stage) {
     for lane in Lane::all() {
         let mut requests = Requests::new(stage, lane, 0);

@@ -18,7 +18,7 @@ const SLOTS: i64 = 32;
 /// The number of hash tags that the test uses, all in migrated slots. Two clients work on each tag.
 const TAGS: usize = 4;
 
-/// The number of locks per hash tag. There are more locks than clients, so some are always free, and acquiring one
+/// The number of locks per hash tag. A tag has more locks than clients, so some are always free, and acquiring one
 /// during a migration creates its key on the target node.
 const LOCKS: usize = 4;
 

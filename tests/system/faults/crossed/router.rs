@@ -5,8 +5,8 @@ use std::collections::hash_map::Entry;
 
 use testkit::{Raw, Reply, ToWords};
 
-/// The maximum number of redirects per request. Nodes that disagree about a slot's owner redirect to one another in a
-/// loop.
+/// The maximum number of redirects per request. Nodes that disagree about a slot's owner can redirect to one another in
+/// a loop.
 const MAX_REDIRECTS: usize = 3;
 
 #[derive(Default)]
