@@ -6,7 +6,7 @@ use super::stage::Stage;
 use testkit::waiters::nobody_waits;
 use testkit::{Flavour, Server, ServerBuilder, on_every_server};
 
-/// Allows no errors other than `DEADLOCK`.
+/// For scenarios whose faults must not cause error replies.
 pub(super) const STRICT: Manners = Manners {
     errors: &[],
     is_cluster: false,

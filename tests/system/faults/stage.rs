@@ -13,7 +13,7 @@ pub(super) const LOCKS: usize = 16;
 
 pub(super) struct Stage {
     pub(super) clock: Clock,
-    /// For each lock, the port of the server that has it.
+    /// For each lock, the port to which clients send its requests.
     ports: [AtomicU16; LOCKS],
     breaks: Mutex<Vec<Break>>,
     leaps: Mutex<Vec<Leap>>,
@@ -44,7 +44,6 @@ impl Stage {
         }
     }
 
-    /// The port of the server that has lock `key`.
     pub(super) fn port(&self, key: usize) -> u16 {
         self.ports[key].load(Ordering::Relaxed)
     }
@@ -70,8 +69,8 @@ impl Stage {
     }
 
     /// Makes all clients disconnect and switch to `port`, and waits until they have. The clients continue as new
-    /// owners, so none expects the new server to know an unreplicated lock. The two servers never have clients at the
-    /// same time.
+    /// owners, so none expects the new server to know an unreplicated lock. No client connects to the new server until
+    /// all have left the old one.
     pub(super) fn move_all_to(&self, port: u16) {
         self.moves_to.store(port, Ordering::Release);
         wait_until("the clients to hang up", || !self.are_all_to_move());

@@ -377,7 +377,7 @@ impl<'a> History<'a> {
         client.raw
     }
 
-    /// Checks the holder that `LOCK.INFO` reports against the known holds, and releases the lock if its holder has
+    /// Checks the holder that `LOCK.INFO` reports against the known holds, and sends a release if that holder has
     /// disconnected. Returns whether the lock was held.
     fn look_at_holder(&mut self, lock: usize) -> bool {
         let info = self.server.call(("LOCK.INFO", LOCKS[lock]));

@@ -38,7 +38,7 @@ const CLIENTS: usize = 16;
 /// The number of client pairs ("twins") that share one owner name.
 const TWINS: usize = 2;
 
-/// Requests per round. The history is checked and cleared after each round.
+/// The number of requests after which a round winds down. The history is checked and cleared after each round.
 const ROUND: usize = 2_000;
 
 /// The default number of requests per server.

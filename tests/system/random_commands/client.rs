@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use super::check::{Protocol, check, granted};
 use testkit::{Raw, Reply, Server, Words};
 
-/// The number of a connection's most recent commands that a failure message shows.
+/// How many recent replies a failure message shows, each with its command.
 const SHOWN: usize = 40;
 
 pub(super) struct Client {
@@ -63,7 +63,7 @@ impl Client {
         self.is_over || self.pending.is_empty()
     }
 
-    /// Whether the oldest pending command is `LOCK.QACQUIRE`.
+    /// Whether the next expected reply is for `LOCK.QACQUIRE`.
     pub(super) fn waits_for_a_quorum(&self) -> bool {
         let first = self.pending.front().and_then(|command| command.first());
         !self.is_over && first.is_some_and(|name| name == b"LOCK.QACQUIRE")

@@ -662,7 +662,7 @@ fn garbage(random: &mut Random) -> Word {
     }
 }
 
-/// Corrupts a command by truncating it, or by inserting, replacing or duplicating a word.
+/// Tries to corrupt a command by truncating it, or by inserting, replacing or duplicating a word.
 fn damage(words: &mut Vec<Word>, random: &mut Random) {
     let place = 1 + random.below(words.len());
     match random.below(4) {

@@ -5,8 +5,9 @@
 //! - **Holders** are derived from the replication stream. A hold lasts until the stream ends it or the server's clock
 //!   passes its deadline. It may end only by its owner's release, a `DEL`, a possible expiry, or because the grant
 //!   could not be delivered.
-//! - **Time** is not in the stream, but a grant's deadline minus the requested `ttl` gives the server's time to the
-//!   millisecond. Between grants, the send times of requests and the time marks give bounds.
+//! - **Time** is not in the stream, but a grant's deadline minus the requested `ttl` often gives the server's exact
+//!   time. Elsewhere, bounds come from the send times of requests and from *time marks*, which are messages that the
+//!   test publishes at known times.
 //! - **Grants** are matched to requests by token. A grant that no client received must belong to a request that has a
 //!   `REQID`, or whose client was killed, disconnected or unblocked.
 //! - **Arrival order** is the order, in the stream, of the `PUBLISH` commands that precede the requests.
@@ -42,7 +43,7 @@ pub(super) enum Rule {
     /// A grant reached no client. Either no disconnect or unblock explains that, or the server failed to undo the
     /// grant.
     Untold,
-    /// A client received a grant that is not in the replication stream.
+    /// A client received a token for which the replication stream has no matching grant.
     Unfounded,
     /// One grant went to two requests, an owner got a second share of a lock, or a duplicate was treated as a new
     /// request.
@@ -78,7 +79,7 @@ pub(super) struct Violation {
 pub(super) struct Counts {
     pub(super) ops: usize,
     pub(super) grants: usize,
-    /// Grants to requests that had waited.
+    /// An estimate of how many grants went to requests that had waited.
     pub(super) waited: usize,
     /// Those grants in `waited` that added a holder to a lock that was already shared.
     pub(super) shared: usize,
@@ -549,7 +550,7 @@ impl<'h> Checker<'h> {
         let count = self.history.events.len();
         let ahead = self.history.clock_ahead_ms;
         (self.low, self.high) = (vec![i64::MIN; count], vec![i64::MAX; count]);
-        // The time of each grant, computed as its deadline minus its ttl.
+        // The event index and time of the grants whose time can be computed as deadline minus ttl.
         let mut made = Vec::new();
         for (at, event) in self.history.events.iter().enumerate() {
             match &event.what {
@@ -662,7 +663,7 @@ impl<'h> Checker<'h> {
     fn replay(&mut self) -> Checked {
         let mut holds: [Vec<Hold>; KEYS.len()] = Default::default();
         let mut running: Option<Running> = None;
-        // The requests that have arrived, each with the event until which it is known to be waiting.
+        // The requests that joined a queue, each with the event until which it is known to be waiting.
         let mut waiting: Vec<(usize, usize)> = Vec::new();
         let ends: BTreeSet<usize> = self
             .history
@@ -815,7 +816,7 @@ impl<'h> Checker<'h> {
             self.check_end(at, key, &hold, running.as_deref_mut(), Rule::Beside)?;
         }
         let has_made_room = holds.len() < before && running.is_none();
-        // Ignore expired shares, even if the server has not removed them yet.
+        // Ignore shares that may have expired, even if the server has not removed them yet.
         let now = self.high[at];
         let beside: Vec<&Hold> = holds.iter().filter(|hold| hold.deadline >= now).collect();
         if !is_shared && !beside.is_empty() {
@@ -1080,8 +1081,8 @@ impl<'h> Checker<'h> {
         if let Some(op) = asleep(self.ops(), &snapshot.queues, &rooms) {
             return self.wrong_of(Rule::Asleep, op, &format!("not granted at {at}"));
         }
-        // Grants that reached no client must have been undone by now. Skip owners that lost a connection: the server
-        // may have sent the reply before it noticed the disconnect, and then it rightly keeps the grant.
+        // Undelivered grants without a `REQID` must have been undone by now. Skip owners that lost a connection: the
+        // server may have sent the reply before it noticed the disconnect, and then it rightly keeps the grant.
         let kept = holds.iter().flatten().find(|hold| {
             let is_unsure = |op: &Op| op.owner == hold.owner && op.outcome == Outcome::Gone;
             let grant = &self.grants[&hold.token];

@@ -33,7 +33,6 @@ pub(super) enum Mode {
 }
 
 impl Mode {
-    /// Whether others can hold the lock at the same time.
     pub(super) fn is_shared(self) -> bool {
         matches!(self, Self::Shared | Self::Limit(_))
     }

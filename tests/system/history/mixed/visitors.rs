@@ -276,7 +276,7 @@ impl Run<'_> {
                 wish.is_leaving = true;
                 wish.question(&owner, self.random)
             }
-            // Usually keep waiting for the `NOTIFY` message instead of retrying.
+            // Usually keep waiting instead of retrying.
             (None, 12..70) if has_asked => return,
             (None, _) => wish.question(&owner, self.random),
             (Some(_), _) => return,

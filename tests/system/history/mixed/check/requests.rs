@@ -34,8 +34,8 @@ pub(super) struct Question {
 }
 
 impl Checker<'_> {
-    /// Works out when each request with a `REQID` was in a queue, and links each of its grants to the attempt that
-    /// queued it. Fails if a request was granted after its place in the queue had expired.
+    /// Works out when each request with a `REQID` was in a queue, and links each of its grants to the earliest attempt
+    /// that can have queued it. Fails if a request was granted after its place in the queue had expired.
     pub(super) fn find_places(&mut self) -> Checked {
         let mut granted: BTreeMap<usize, Vec<(usize, i64)>> = BTreeMap::new();
         for (token, grant) in &self.grants {
@@ -184,7 +184,7 @@ impl Checker<'_> {
             .is_some_and(|end| self.high[at] - self.low[*end] < REMEMBERED)
     }
 
-    /// Whether a request ended within the last `REMEMBERED` ms. If so, its duplicates are expected to get `ENDED`.
+    /// Whether the request of `op` is known to have ended so recently that its duplicates must get `ENDED`.
     fn is_over(&self, op: &Op, at: usize) -> bool {
         op.request
             .is_some_and(|request| self.is_remembered(&self.over, &request, at))
