@@ -6,7 +6,6 @@ use std::ffi::c_int;
 use std::marker::PhantomData;
 use std::ptr::NonNull;
 
-/// One argument.
 pub type Arg<'a> = Str<'a>;
 
 /// An iterator over the server's `argv`.

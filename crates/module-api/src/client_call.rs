@@ -16,7 +16,7 @@ use std::ptr;
 /// The result of [`Context::answer_by`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Called {
-    /// The command's reply was forwarded to the client.
+    /// The command's reply, which may be an error, was forwarded to the client.
     Answered,
     /// The command failed with this error. The caller must still reply.
     Failed(String),
@@ -43,9 +43,9 @@ impl<'c> Context<'c> {
     /// Whether the command comes directly from a connection. Scripts and other modules use an internal client, and the
     /// server does not reveal the connection behind it.
     pub fn has_connection(self) -> bool {
-        // Some servers list internal clients among the connections, so finding the client id does not prove that there
-        // is a connection. So also rule out scripts, commands run by `answer_by`, and calls from other modules. A call
-        // from a module is recognized by the `DENY_BLOCKING` flag outside a transaction.
+        // Finding the client id is not enough, because some servers list internal clients among the connections. Also
+        // rule out scripts, commands run by `answer_by`, and calls from other modules. Outside a transaction, the
+        // `DENY_BLOCKING` flag indicates a call from a module.
         let is_internal = self.is_in_script()
             || IS_RUNNING.0.get()
             || self.has_flag(raw::REDISMODULE_CTX_FLAGS_DENY_BLOCKING) && !self.is_in_transaction();

@@ -17,7 +17,7 @@ const SCRIPTS: [&[u8]; 6] = [
     b"FCALL_RO",
 ];
 
-/// A command that is about to be run, or to be queued in a transaction.
+/// A command that the server has received, but not yet run or queued in a transaction.
 #[derive(Clone, Copy)]
 pub struct Incoming<'f> {
     raw: *mut raw::RedisModuleCommandFilterCtx,

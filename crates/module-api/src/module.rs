@@ -189,7 +189,7 @@ impl<M> Setting<M> {
     }
 }
 
-/// A server event. Subscribe to it with a [`Topic`](crate::Topic).
+/// A server event. Most events need a subscription to a [`Topic`](crate::Topic).
 pub enum Event<'e> {
     /// The client with this id has disconnected.
     ClientGone(u64),
@@ -209,7 +209,7 @@ pub enum Event<'e> {
     },
     /// A module was loaded. This module gets the event for its own load too, if it subscribed while loading.
     ModuleLoaded,
-    /// This replica is in sync with its primary.
+    /// This replica's link to its primary has come up.
     PrimaryLinkUp,
     /// A replica of this server went online or offline.
     ReplicasChanged,

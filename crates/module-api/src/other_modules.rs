@@ -15,7 +15,7 @@ use std::marker::PhantomData;
 use std::{mem, ptr};
 
 /// The function through which other modules read and change a setting. It takes the setting's name and a new value, or
-/// null to only read. It returns the current value, which is valid until the next call, or null on error. Modules of
+/// null to only read. It returns the current value, which the caller must copy at once, or null on error. Modules of
 /// different releases call each other, so a changed signature needs a new export name.
 type Access =
     unsafe extern "C" fn(*const c_char, *mut raw::RedisModuleString) -> *mut raw::RedisModuleString;

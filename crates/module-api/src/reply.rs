@@ -104,7 +104,7 @@ pub fn send_error(ctx: Context<'_>, error: &impl Failure) {
         unsafe { api!(RedisModule_WrongArity(ctx.as_raw())) };
         return;
     }
-    // `CString::new` fails only on a NUL byte, which error texts do not contain.
+    // Error texts must not contain a NUL byte. Such a text would be sent as an empty error.
     let text = CString::new(error.to_string()).unwrap_or_default();
     send_text(ctx, &text);
 }

@@ -261,8 +261,8 @@ unsafe extern "C" fn set_number<M: Module>(
     done.unwrap_or(ERR)
 }
 
-/// The getter callback for string and size settings. The result is kept until the next call, so that the server can
-/// copy it.
+/// The getter callback for string and size settings. The result is kept alive in `shown_setting`, so that the server
+/// can copy it.
 unsafe extern "C" fn get_text<M: Module>(
     _name: *const c_char,
     data: *mut c_void,

@@ -267,7 +267,7 @@ pub(crate) fn register(
     categorise(command, category, spec.flags).ok_or_else(|| failed("the ACL category"))
 }
 
-/// Registers the metadata for `COMMAND DOCS`. The server copies it.
+/// Registers a command's documentation, arity, key specs and tips. The server copies them.
 fn describe(command: *mut raw::RedisModuleCommand, spec: &Spec, since: &CStr) -> Option<()> {
     let version = raw::RedisModuleCommandInfoVersion {
         version: 1,

@@ -20,7 +20,7 @@ const NEVER: i64 = raw::REDISMODULE_NO_EXPIRE as i64;
 pub struct Key<'c>(OpenKey<'c>);
 
 impl<'c> Key<'c> {
-    /// Opens a key in `db`, which must be the selected database. Opening an expired key deletes it.
+    /// Opens a key in `db`, which must be the selected database. Opening an expired key can delete it.
     pub fn new(ctx: Context<'c>, db: i32, name: Name<'c>) -> Self {
         Self(OpenKey::open(ctx, db, name, READ_WRITE))
     }

@@ -41,9 +41,9 @@ impl Context<'_> {
 pub struct SyncRequests(Filter);
 
 impl SyncRequests {
-    /// Reports the latest `PSYNC` or `SYNC` to `module`. Skips a request that was refused, only fetches a snapshot, or
-    /// was already reported. The filter cannot report a request at once, because it sees the request before it runs.
-    /// Call this before any decision that depends on sync requests.
+    /// Reports the pending `PSYNC` or `SYNC` to `module`, unless the server is known to have refused it. The filter
+    /// cannot report a request at once, because it sees the request before it runs. Call this before any decision that
+    /// depends on sync requests.
     pub fn flush(module: &mut impl Module) {
         let request = HANDSHAKES.0.borrow_mut().settle(calls);
         report(module, request);
