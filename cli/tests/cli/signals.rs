@@ -8,7 +8,7 @@ use nix::sys::signal::killpg;
 use nix::unistd::Pid;
 use testkit::{Server, cli, on_servers};
 
-/// A job that prints its process id, and then the name of each signal that it receives. It exits on USR2.
+/// A job that prints its process id, and then reports each TERM, INT, HUP, USR1 or WINCH by name. It exits on USR2.
 const LISTENER: &str =
     "for s in TERM INT HUP USR1 WINCH; do trap \"echo $s\" $s; done; trap exit USR2
     echo $$; while :; do read -r _; done";

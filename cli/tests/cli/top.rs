@@ -137,8 +137,7 @@ on_every_server! {
         terminal.wait_for_line(&["ended with 0"]);
     }
 
-    /// Each refresh scans the next `--limit` keys. Contended locks are shown even before the scan
-    /// reaches them.
+    /// Each refresh scans about `--limit` more keys. Contended locks are shown even before the scan reaches them.
     fn a_large_database_is_looked_at_piece_by_piece(flavour) {
         let server = Server::start(flavour);
         let mut client = server.raw();

@@ -39,8 +39,8 @@ pub enum Error {
     RepeatedKey(Printable),
 }
 
-/// Returns the hint "give it in milliseconds" if `argument` names a duration, and an empty string otherwise. The hint
-/// helps because many Redis commands take seconds.
+/// Returns the hint to append to an error about `argument`, or an empty string. The hint names the unit, because many
+/// Redis commands take seconds.
 fn unit_of(argument: &str) -> &'static str {
     match argument {
         "ttl" | "timeout" | "QUEUE" => "; give it in milliseconds",

@@ -27,7 +27,7 @@ use uuid::Uuid;
 /// The number of entries that a listing command returns without `COUNT`.
 pub const DEFAULT_COUNT: usize = 10;
 
-/// The maximum `COUNT`: the largest integer that every client language represents exactly.
+/// The maximum `COUNT`. Integers up to this value are exact in client languages whose numbers are doubles.
 const MAX_COUNT: u64 = (1 << 53) - 1;
 
 /// The longest name of a channel, in bytes.

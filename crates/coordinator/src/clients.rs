@@ -337,7 +337,7 @@ impl Clients {
         }
     }
 
-    /// Cancels the request of a blocked client that has disconnected.
+    /// Cleans up after a blocked client that has disconnected.
     pub(crate) fn client_gone(&mut self, handle: Handle) {
         let Some(number) = self.numbers.remove(&handle) else {
             return;
@@ -350,8 +350,8 @@ impl Clients {
         }
     }
 
-    /// Cancels the request of a disconnected client, and releases any lock that it was granted. Writes to the nodes at
-    /// once, because [`flush`](Self::flush) may already have run in this iteration of the event loop.
+    /// Tells the coordinators that a request's client has disconnected, so that any grant is released. Writes to the
+    /// nodes at once, because [`flush`](Self::flush) may already have run in this iteration of the event loop.
     fn release(&mut self, number: Number) {
         let now = now();
         for network in self.networks() {

@@ -7,7 +7,7 @@
 //! * The network's `Coordinator`, a state machine without I/O, runs the job as one or more rounds of the `quorum`
 //!   crate. `requests.rs` encodes their messages as `LOCK.NODE` commands and parses the replies.
 //! * One `Link` per node sends the commands over a non-blocking `Transport`, and reports replies and timeouts.
-//! * When a majority has decided, `Clients` unblocks the client, and `replies.rs` builds the reply.
+//! * When the outcome is known, `Clients` unblocks the client, and `replies.rs` builds the reply.
 
 #![forbid(unsafe_code)]
 

@@ -43,7 +43,7 @@ impl Job {
         }
     }
 
-    /// Whether messages about the hold of `attempt` need the `SHARED` option.
+    /// Whether the hold of `attempt` is known to be shared.
     pub(crate) fn is_shared(&self, attempt: Attempt) -> bool {
         self.wants_share || self.found_shares.borrow().contains(&attempt)
     }

@@ -105,7 +105,7 @@ pub(super) struct Coordinator {
     is_clock_wrong: bool,
     health: Health,
     probes: Vec<Probe>,
-    /// Whether all connected nodes can send notifications to this coordinator.
+    /// Whether, at the last periodic check, all connected nodes could send notifications to this coordinator.
     pub(super) gets_notifications: bool,
     /// Set when the settings have changed. Rounds in progress finish, but no new ones start.
     is_retired: bool,
@@ -335,7 +335,7 @@ impl Coordinator {
     }
 
     /// Forgets the request of a client that disconnected before its reply. An acquire is cancelled, and any grant is
-    /// released. A renewal or release runs to its end.
+    /// released. A renewal or release is not undone.
     pub(super) fn client_gone(&mut self, number: Number, now: MonotonicMicros) {
         let Some(pending) = self.requests.remove(&number) else {
             return;

@@ -6,8 +6,8 @@
 //! * They delay renewals, which use the same connection, because a node reads only 16 KB per connection between two
 //!   fsyncs. So a slow node gets only [a few](super::poll_table) polls at a time. Further polls skip that node, or are
 //!   postponed if a majority needs it.
-//! * Their votes occupy a node that lacks the holder's lock, which keeps renewals from copying the lock there. So those
-//!   votes are withdrawn at once.
+//! * Their votes occupy a node that lacks the holder's lock, which keeps renewals from copying the lock there. So a
+//!   poll that expects the lock to be free on only a minority withdraws its votes there at once.
 
 use super::{Coordinator, Number, Purpose, RoundId, Stage, Tag};
 use crate::link::Report;

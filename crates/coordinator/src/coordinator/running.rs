@@ -13,7 +13,7 @@ use std::rc::Rc;
 /// The reason reported for a node whose reply was malformed, or did not arrive before the ttl ran out.
 const NO_REASON: &str = "sent no valid reply in time";
 
-/// Identifies a round or a survey (a `LOCK.QINFO` in progress). Ids are never reused.
+/// Identifies a round or a survey (a `LOCK.QINFO` in progress). A coordinator never reuses an id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct RoundId(pub(super) u64);
 

@@ -6,7 +6,7 @@
 
 use redis::{Arg, Cmd};
 
-/// Whether an error says that the node does not run a command of this name, whatever its arguments are.
+/// Whether an error says that the node does not know the command, or that its ACL denies the command.
 pub(super) fn rejects_name(error: &str) -> bool {
     error.starts_with("ERR unknown command")
         || (error.starts_with("NOPERM") && error.contains("permissions to run"))

@@ -41,7 +41,7 @@ impl<T: Copy> Link<T> {
         self.connect(route, until, now);
     }
 
-    /// Connects to the first address that does not fail at once.
+    /// Starts connecting to one of the addresses in `route`, and keeps the later ones as fallbacks.
     fn connect(&mut self, route: Route, until: MonotonicMicros, now: MonotonicMicros) {
         let mut reason = "the host has no address".to_owned();
         let (mut addresses, tls) = (route.addresses.into_iter(), route.tls);
@@ -124,8 +124,8 @@ impl<T: Copy> Link<T> {
         }
     }
 
-    /// Extends the deadlines of queued requests to cover the next step of connecting. A resent request keeps its
-    /// deadline, or a node that closes every connection would keep it pending forever.
+    /// Sets the deadlines of queued requests to cover the next step of connecting. A resent request keeps its deadline,
+    /// or a node that closes every connection would keep it pending forever.
     fn wait_until(&mut self, until: MonotonicMicros) {
         for request in self.waiting.iter_mut().filter(|request| !request.was_sent) {
             request.due = until;

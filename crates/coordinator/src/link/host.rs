@@ -10,8 +10,8 @@ use std::rc::Rc;
 
 /// The operations that a link needs from the server's event loop.
 pub(crate) trait Host {
-    /// Registers a descriptor, so that [`Link::ready`](super::Link::ready) is called when it is readable or, with
-    /// `writes`, writable. Call it again to change `writes`.
+    /// Registers a descriptor, so that [`Link::ready`](super::Link::ready) is called when it is readable. With
+    /// `writes`, `ready` is also called when it is writable. Call `watch` again to change `writes`.
     fn watch(&self, fd: RawFd, writes: bool) -> io::Result<()>;
 
     /// Stops watching a descriptor. To be called before the descriptor is closed.
