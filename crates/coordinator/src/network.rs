@@ -85,7 +85,7 @@ impl Network {
         log_lines
     }
 
-    /// Cancels the request of a client that disconnected before its reply.
+    /// Tells the coordinator that a request's client has disconnected before its reply.
     pub(super) fn client_gone(&mut self, number: Number, now: MonotonicMicros) {
         self.coordinator.client_gone(number, now);
         self.exchange(now);

@@ -1,14 +1,14 @@
 //! Deadlock detection: a search for cycles in the wait-for graph.
 //!
 //! A waiting owner depends on the lock's holders, and on multi-key requests ahead of it in the queue. (Other requests
-//! ahead depend on the same holders.) A request that would close a cycle is refused at once, since only an expiry or a
-//! timeout could break the cycle.
+//! ahead depend on the same holders.) A request that would close a cycle is refused at once, since none of the owners
+//! in the cycle could proceed.
 //!
 //! The graph's nodes are owners, not connections, so an owner should stand for one thread of work. A search stays
 //! within one database and one ACL user. Other applications can therefore reuse owner names, and errors never reveal
 //! their keys.
 //!
-//! There are no false positives, but some deadlocks are missed. For example:
+//! If each owner is one thread of work, there are no false positives. But some deadlocks are missed. For example:
 //!
 //! - The search does not follow a `LIMIT` request that only waits for a permit, since any holder could free one.
 //! - A cycle that is closed by a grant, instead of a request, triggers no search.
@@ -254,8 +254,8 @@ impl<C: Client> Search<'_, C> {
         WaitingSharers { owners, next }
     }
 
-    /// Adds an edge from `wait` to `holder`, and puts `holder`'s own waits on the work list. Returns true if `holder`
-    /// is the requester, which closes a cycle.
+    /// Adds an edge from `wait` to `holder`, and extends the search to the locks that `holder` waits for. Returns true
+    /// if `holder` is the requester, which closes a cycle.
     fn lead_to(&mut self, wait: &Wait, holder: &OwnerBuf, is_behind: bool) -> bool {
         let number = self.steps.len();
         let is_requester = *holder == *self.new_waiter.owner;

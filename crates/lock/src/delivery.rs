@@ -95,7 +95,8 @@ impl InFlight {
         }
     }
 
-    /// Stops tracking a grant. Returns its holds if it reached no client, so that they can be undone.
+    /// Stops tracking a grant. Returns its holds for undoing if no client has received the grant, and no other pending
+    /// reply carries it.
     pub(super) fn remove(&mut self, grant: Grant) -> impl Iterator<Item = Undelivered> {
         let is_repeated = grant.request.as_ref().is_some_and(|request| {
             self.repeated

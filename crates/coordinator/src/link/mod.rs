@@ -71,7 +71,7 @@ pub(super) enum Report {
     /// The node timeout has passed for this request, or for an earlier one that waits for the same connection attempt.
     /// Carries the result to assume if the sender stops waiting.
     Overdue(Sent),
-    /// The result of an overdue request, and its latency in microseconds.
+    /// The result of an overdue request, and its approximate latency in microseconds.
     Late(Sent, u64),
     /// The request became overdue while the link was connecting. The login has now completed, but the request was not
     /// sent, because the caller may no longer want it.

@@ -90,7 +90,7 @@ pub(super) struct Open<T> {
     is_drained: bool,
     /// How many more bytes may be read in the current call of `Link::ready`.
     left: usize,
-    /// The bytes read so far of an incomplete reply.
+    /// Roughly how many bytes of an incomplete reply have been read. Limited by `MAX_REPLY_BYTES`.
     unfinished: usize,
 }
 
@@ -177,7 +177,7 @@ impl<T: Copy> Open<T> {
         self.left = READ_AT_ONCE;
     }
 
-    /// Reads the next reply or push message. `None` if it is incomplete, or the read budget is spent.
+    /// Reads the next reply or push message. Returns `None` if completing it would block or exceed the read budget.
     pub(super) fn next_value(&mut self) -> io::Result<Option<Value>> {
         let before = self.left;
         let mut source = Source {

@@ -138,8 +138,8 @@ impl<C: Client> Engine<C> {
         Ok(())
     }
 
-    /// Returns the token if this request is a retry of a granted one. Fails with `ENDED` if the original was released
-    /// or withdrawn.
+    /// Looks up the request's id among recent acquires. Returns the token if the original request was granted, or fails
+    /// with `ENDED` if it has been released or withdrawn.
     fn earlier_grant(&self, lock: Lock<'_>, asked: &Acquire<'_>) -> Result<Option<Token>, Refusal> {
         match asked
             .request

@@ -142,8 +142,8 @@ impl<C: Client> Engine<C> {
     /// only the lock `of`, or all locks if `of` is `None`.
     ///
     /// A grant to a `QUEUE` request is not released, since the client may reconnect and retry. Instead, its lease is
-    /// set to the keep time (the argument of `QUEUE`). The lease is left unchanged if the owner has other holds of the
-    /// lock, since those depend on the same lease.
+    /// set to the keep time (the argument of `QUEUE`), capped at `lock.max-ttl`. The lease is left unchanged if the
+    /// owner has other holds of the lock, since those depend on the same lease.
     pub(super) fn return_undelivered(
         &mut self,
         keys: &mut impl Keyspace,

@@ -32,7 +32,7 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Handles one batch of `QUEUE` waiters whose connection has closed. Each is first prompted to retry, and is
+    /// Handles one batch of `QUEUE` waiters whose connection has closed. Each is first prompted to retry, and may be
     /// dropped later if no retry arrives.
     pub(super) fn check_orphans(&mut self, keys: &mut impl Keyspace, now: Now) {
         for _ in 0..SLICE {

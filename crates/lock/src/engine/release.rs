@@ -84,8 +84,8 @@ impl<C: Client> Engine<C> {
                 Done::Yes
             }
             missed => {
-                // No hold matches the owner and token. Report success anyway if this request has no `REQID`, and
-                // repeats a successful release of the same token.
+                // No hold matches the owner and token. Report success anyway if this request repeats a recent release
+                // of the same token, and neither request has a `REQID`.
                 let is_done = token
                     .filter(|_| request.is_none())
                     .is_some_and(|token| self.replays.was_released_without_id(lock, owner, token));

@@ -14,7 +14,7 @@ use quorum::node::{
 use redis::Value;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The bytes that a server reads per connection and iteration.
+/// In each iteration, a server stops reading from a connection once it has read this many bytes.
 const READ_AT_ONCE: usize = 16 * 1024;
 
 /// A command on its way to a server.

@@ -202,7 +202,7 @@ impl World {
         self.replace_coordinators(false);
     }
 
-    /// Replaces the coordinators as `CONFIG SET` does.
+    /// Replaces the coordinators with new ones that inherit their state, as after `CONFIG SET`.
     pub(super) fn reconfigure_coordinators(&mut self) {
         self.replace_coordinators(true);
     }
