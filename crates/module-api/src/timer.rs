@@ -74,8 +74,7 @@ impl Armed {
         };
     }
 
-    /// Whether the timer should have fired a while ago, as happens when the wall clock is set back. Checked on every
-    /// cron tick.
+    /// Whether the timer should have fired a while ago, as happens when the wall clock is set back.
     fn is_overdue(&self, now: u64) -> bool {
         now > self.at.saturating_add(OVERDUE_US)
     }
@@ -86,8 +85,8 @@ impl Armed {
 const OVERDUE_US: u64 = 50_000;
 
 impl<M: Module> Timer<M> {
-    /// Ensures that the timer fires no later than `wakeup`, except that the delay is at least `POLL_US` while writes
-    /// are paused or refused. A timer that is due earlier is left running, since its callback schedules the next one.
+    /// Schedules the timer for `wakeup`. While writes are paused or refused, the delay is at least `POLL_US`. A timer
+    /// that is due earlier is left running, since its callback schedules the next one.
     pub(crate) fn set(&mut self, ctx: Context<'_>, wakeup: Wakeup) {
         if wakeup != self.set_for {
             self.arm(ctx, wakeup);

@@ -98,7 +98,8 @@ mod tests {
     const HOUR: u64 = 3_600_000_000;
     const NOW: u64 = 100 * HOUR;
 
-    /// The token proposed at time 100, after probing three nodes at time 80 and getting their replies at 100.
+    /// The token that a coordinator of three nodes proposes when its wall clock reads `own`. `of_nodes` has the wall
+    /// times of the nodes that replied to a probe, which took 20 microseconds.
     fn proposal(own: u64, of_nodes: &[u64]) -> u64 {
         let (asked, now) = (MonotonicMicros(80), MonotonicMicros(100));
         let read = |time: &u64| Reading::new(UnixMicros(*time), asked, now);

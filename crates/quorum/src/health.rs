@@ -73,7 +73,7 @@ impl Known {
         }
     }
 
-    /// Whether the node is unlikely to vote within the node timeout, because it timed out last time or has failed.
+    /// Whether the node has failed, or its last message got no reply in time. Such a node is unlikely to vote soon.
     fn is_behind(&self, now: MonotonicMicros) -> bool {
         self.contact == Contact::Late || self.is_gone(now)
     }
@@ -197,7 +197,7 @@ impl Health {
         self.slowness(node, now).is_some() && self.slowness_of_majority(now).is_some()
     }
 
-    /// The nodes that are slow, or whose last message timed out.
+    /// The nodes that are slow, or whose last message got no reply in time.
     pub fn late(&self, now: MonotonicMicros) -> NodeSet {
         self.those(|known| known.contact == Contact::Late || known.latency.slowness(now).is_some())
     }
@@ -224,7 +224,7 @@ impl Health {
         self.nodes.count() - nodes.count() >= self.nodes.majority()
     }
 
-    /// Whether the last message to the node timed out.
+    /// Whether the last message to the node got no reply in time, because of a timeout or a broken connection.
     pub fn is_late(&self, node: usize) -> bool {
         let known = self.known.get(node);
         known.is_some_and(|known| known.contact == Contact::Late)

@@ -32,7 +32,7 @@ pub enum State {
     /// A majority of the nodes has the same exclusive hold, or each listed owner has a share on a majority. The `ttl`
     /// is the time until fewer than a majority have the lock.
     Held(LockInfo),
-    /// No owner holds the lock on a majority, whatever the nodes that did not reply may have stored.
+    /// No majority has the same hold or the same owner's share, whatever the nodes that did not reply may have stored.
     Free,
     /// The lock may be held or free, depending on the nodes that failed or did not reply.
     Unknown,

@@ -1,5 +1,5 @@
 //! The protocol for locks on a quorum of independent servers, the nodes: Redlock with fencing tokens and queues. This
-//! crate makes the decisions of both coordinator and node. It has no server types, clock or I/O.
+//! crate makes the decisions of both coordinator and node. It has no server types or I/O, and reads no clock.
 //!
 //! The coordinator starts a [`round::Round`] for each request, and sends its [`round::Message`]s to all nodes. On each
 //! server, [`node::Node`] decides the reply and the change to the key. The round counts the replies until it has a

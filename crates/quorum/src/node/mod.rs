@@ -2,8 +2,8 @@
 //!
 //! A node grants a quorum's lock like a single-server lock, with these differences:
 //!
-//! - A vote uses the coordinator's token if it exceeds all earlier tokens of the lock on this node. So the nodes
-//!   usually agree on a token in one round trip.
+//! - A vote uses the coordinator's token if it exceeds this node's upper bound on the lock's earlier tokens. So the
+//!   nodes usually agree on a token in one round trip.
 //! - The hold stores its attempt, the id of the round that acquired it. A message for another attempt does not affect
 //!   the hold, even if the owner is the same.
 //! - Restarting a lease never shortens it, because the client may rely on the earlier deadline.
@@ -133,7 +133,8 @@ pub struct Notification {
 
 /// Handlers for coordinators' messages.
 impl Node {
-    /// Handles `VOTE`: decides whether this node grants the lock. A `waiter` is queued if the lock is not available.
+    /// Handles `VOTE`: decides whether this node grants the lock. A refused `waiter` joins the queue, unless its
+    /// attempt has ended.
     pub fn vote(
         &mut self,
         found: &Found<'_>,
@@ -162,8 +163,8 @@ impl Node {
         })
     }
 
-    /// Handles `RELOCK`: restores on this node the hold that a majority has under `token`. Refuses if the attempt has
-    /// ended, `window` has passed, or the lock is not available here.
+    /// Handles `RELOCK`: restores a hold that this node lacks but a majority still has. `token` is that hold's token.
+    /// Refuses if the attempt has ended, `window` has passed, or the lock is not available here.
     pub fn relock(
         &mut self,
         found: &Found<'_>,
@@ -212,7 +213,7 @@ impl Node {
 
 /// Timers and keyspace events.
 impl Node {
-    /// Whether the node remembers nothing about any lock.
+    /// Whether the node has no waiters and no in-memory copies of leases.
     pub fn is_idle(&self) -> bool {
         self.locks.is_empty()
     }

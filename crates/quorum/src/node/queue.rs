@@ -8,8 +8,8 @@
 //! or a missing place costs time but not safety.
 //!
 //! A notified coordinator must request a vote within `keep_ms`. Otherwise the waiter loses its place until its next
-//! round, so that a dead client does not block the queue. Any waiter that is silent for ten times `keep_ms` is dropped
-//! too, so that monitoring shows no dead clients.
+//! round, so that a dead client does not block the queue. A waiter that is silent for about ten times `keep_ms` is
+//! dropped too, so that monitoring shows no dead clients.
 
 use lock::fence::Token;
 use lock::record::{Owner, OwnerBuf};
@@ -56,7 +56,8 @@ pub(super) struct Extent {
     pub(super) since: Token,
 }
 
-/// A waiter is dropped if its coordinator does not repeat the `VOTE` within this multiple of its `keep_ms`.
+/// A waiter's idle timeout, as a multiple of its `keep_ms`. The coordinator restarts the timeout by repeating the
+/// `VOTE`.
 const IDLE_TIMEOUT_FACTOR: u64 = 10;
 
 /// A queue entry.

@@ -109,7 +109,7 @@ pub enum Voted {
     Kept(Token, Option<Deadline>),
     /// The attempt's hold gets this new token. The caller must apply the `Write`.
     Settled(Token, Write),
-    /// Nothing is granted: somebody else holds the lock or is ahead in the queue, or the message came too late.
+    /// Nothing is granted, for example because the lock is held, another waiter is ahead, or the message came too late.
     Refused,
     /// The fencing tokens have reached their maximum, so no higher one can be granted.
     NoTokenLeft,
@@ -222,8 +222,8 @@ impl Memory {
         Voted::Settled(to, write)
     }
 
-    /// Handles `RELOCK`: restores on this node the hold that a majority has under `token`. Refuses if `window` has
-    /// passed or the lock is not available here.
+    /// Handles `RELOCK`: restores a hold that this node lacks but a majority still has. `token` is that hold's token.
+    /// Refuses if `window` has passed or the lock is not available here.
     pub(crate) fn relock(
         &mut self,
         found: &Found<'_>,

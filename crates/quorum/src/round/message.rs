@@ -12,7 +12,7 @@ pub enum Request {
     /// Acquire the lock, with this token or a higher one.
     Acquire {
         ttl: Ttl,
-        /// The proposed fencing token, which is the coordinator's current time in microseconds.
+        /// The proposed fencing token, a timestamp in microseconds.
         token: Token,
         /// The id of this round. Each retry of the request gets a new one.
         attempt: Attempt,
@@ -68,7 +68,7 @@ pub enum Message {
         from: Token,
         to: Token,
     },
-    /// Release the hold that this attempt (acquire round) created, because the round failed or the lock was released.
+    /// Release the hold that this attempt (acquire round) created, for example because the round failed.
     Unvote { attempt: Attempt },
     /// Restart the lease.
     Renew { token: Option<Token> },
@@ -130,7 +130,7 @@ pub struct Counts {
     pub refused: usize,
     /// Nodes that gave [`NodeReply::Failed`].
     pub failed: usize,
-    /// Nodes that timed out ([`NodeReply::Unknown`]), or had not replied by the round's deadline.
+    /// Nodes whose result is [`NodeReply::Unknown`], or that had not replied by the round's deadline.
     pub unknown: usize,
     /// Nodes whose replies are still outstanding.
     pub unheard: usize,
@@ -142,7 +142,7 @@ impl Counts {
         self.agreed + self.refused + self.failed + self.unknown + self.unheard
     }
 
-    /// The outcome of a renewal or release without a majority, or `None` while outstanding replies can change it.
+    /// The outcome of a renewal or release without a majority, or `None` if more replies are needed to decide.
     /// `is_others` means that a node replied [`NodeReply::NotYours`].
     pub(super) fn without_majority(self, nodes: Nodes, is_others: bool) -> Option<Outcome> {
         let majority = nodes.majority();

@@ -9,7 +9,7 @@
 //! # What a node does
 //!
 //! A node stores the owner, token, attempt and lease of each hold. The attempt is the id of the round that acquired it.
-//! The node also tracks the highest token that it has ever stored for each lock.
+//! The node also keeps `highest`, an upper bound on the tokens that it has stored for the lock.
 //!
 //! The node handles each message as follows:
 //!
@@ -27,7 +27,7 @@
 //! - [`Release`](Message::Release): returns `Released`, which ends the hold's attempt, `NotYours` or `NoLock`. A
 //!   single-server hold gives `NotYours`.
 //!
-//! `Vote` and `Relock` for an ended attempt are `Refused`.
+//! `Vote` and `Relock` for a recently ended attempt are `Refused`.
 //!
 //! A node that may have lost its data replies [`Failed`](NodeReply::Failed) to `Vote`, `Settle` and `Relock` until the
 //! longest allowed `ttl` has passed. It then uses its clock as its highest token.
@@ -223,7 +223,7 @@ impl Round {
         matches!(self.stage, Stage::Open | Stage::Settling(_))
     }
 
-    /// What depends on the outstanding replies: a holder's lease, only the client's reply, or nothing.
+    /// Classifies the round, to determine how long it waits for slow nodes.
     pub fn stake(&self) -> Stake {
         match (self.stage, self.request) {
             (Stage::Open, Request::Renew { .. }) => Stake::Lease,
@@ -381,7 +381,7 @@ impl Round {
             .collect()
     }
 
-    /// Ends a renewal or release that lacks a majority, unless outstanding replies can still change the outcome.
+    /// Ends a renewal or release that lacks a majority, unless it has to wait for more replies.
     fn end_without_majority(&mut self, agreed: usize) -> Vec<Step> {
         let is_others = self.members.contains(&Member::Replied(NodeReply::NotYours));
         let counts = self.counts(agreed);

@@ -2,8 +2,8 @@
 
 use lock::lease::Ttl;
 
-/// How long a lock is certainly held after a round, in milliseconds: `ttl - elapsed - (ttl / 100 + 2)`; `None` if that
-/// is less than 1.
+/// How long the client can rely on its lock after a round, in milliseconds: `ttl - elapsed - (ttl / 100 + 2)`; `None`
+/// if that is less than 1.
 ///
 /// `elapsed` is the time since the round began, in microseconds of a monotonic clock. It is rounded up to milliseconds.
 /// The nodes' leases began no earlier than the round. The 1 % of `ttl` allows for clocks that run at different speeds,

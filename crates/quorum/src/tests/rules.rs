@@ -65,7 +65,7 @@ fn begin(request: Request, nodes: usize) -> Round {
     round
 }
 
-/// Feeds one reply per node to the round, in order and without delay, and returns the resulting steps.
+/// Feeds `replies` to the round as those of nodes 0, 1 and so on, without delay. Returns the resulting steps.
 fn all_answer(round: &mut Round, replies: &[NodeReply]) -> Vec<Step> {
     let steps = |(node, reply): (usize, &NodeReply)| round.replied(node, *reply, at(0));
     replies.iter().enumerate().flat_map(steps).collect()
