@@ -27,7 +27,7 @@ pub(crate) fn parse_as<T: Parser>(words: &[OsString]) -> Result<T, Error> {
     })
 }
 
-/// Suggests a replacement if the unknown option is one of redis-cli's or flock's.
+/// Suggests what to use instead of some common redis-cli and flock options that are not supported here.
 fn remedy(error: &Error) -> Option<String> {
     if error.kind() != ErrorKind::UnknownArgument {
         return None;

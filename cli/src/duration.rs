@@ -6,7 +6,7 @@ use std::time::Duration;
 /// overflow.
 const MAX: Duration = Duration::from_secs(10 * 366 * 86_400);
 
-/// Parses `500ms`, `30s`, `1h30m` or `PT5M`, in either letter case. Rejects a bare number, which
+/// Parses `500ms`, `30s`, `1h30m` or `PT5M`, in either letter case. Rejects a bare number other than 0, because it
 /// means seconds to `flock` but milliseconds to the module.
 pub(crate) fn with_unit(text: &str) -> Result<Duration, String> {
     let lower = text.to_ascii_lowercase();

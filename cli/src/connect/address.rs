@@ -89,8 +89,8 @@ impl Addresses {
         Ok(())
     }
 
-    /// Applies one query parameter of a URL. Accepts the parameter names of redis-py, go-redis,
-    /// ioredis, Lettuce, redis-rs and Celery.
+    /// Applies one query parameter of a URL. A setting can have several names, taken from redis-py, go-redis, ioredis,
+    /// Lettuce, redis-rs and Celery.
     fn read_parameter(&mut self, parts: &mut Parts, name: &str, value: &str) -> Result<()> {
         let part = match (name, value.to_ascii_lowercase().as_str()) {
             ("db" | "database" | "virtual_host", _) => &mut parts.database,

@@ -17,7 +17,8 @@ pub(crate) struct Member {
     /// Whether this node stores its shard's locks: it is a primary that is online, or that has failed and has not been
     /// replaced yet.
     pub(crate) has_locks: bool,
-    /// Whether the node is a primary that owns slots, and so votes in failover elections.
+    /// Whether the node is a primary that owns slots, and so votes in failover elections. Also true for a standalone
+    /// server.
     pub(crate) is_voter: bool,
     pub(crate) is_online: bool,
     /// The index of the node's shard, which a primary shares with its replicas.

@@ -67,8 +67,8 @@ impl Node {
         Self(client.get_connection_info().clone())
     }
 
-    /// Returns the server at `address`, with this node's credentials and certificates. An empty
-    /// host means this node's host.
+    /// Returns the server at `address`, with this node's credentials and certificates. An empty host means this node's
+    /// host, if it has one.
     pub(crate) fn at(&self, address: &Address) -> Self {
         let mut other = self.0.addr().clone();
         if let ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } =

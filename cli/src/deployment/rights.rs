@@ -1,4 +1,4 @@
-//! Checks a user's ACL permissions for commands, without side effects.
+//! Checks a user's ACL permissions for commands, without changing data or settings.
 
 use super::server::Server;
 use crate::failure::{Failure, Result, status};
@@ -18,8 +18,9 @@ impl Probe {
     }
 }
 
-// These probes have meaningless arguments on purpose, so that they change nothing. The server checks permissions first,
-// so it still replies NOPERM if the command is denied. Unlike ACL DRYRUN, this needs no extra permission.
+// These probes have meaningless arguments on purpose, so that they change no data or settings. The server checks
+// permissions first, so it still replies NOPERM if the command is denied. Unlike ACL DRYRUN, this needs no extra
+// permission.
 pub(crate) const FAILOVER: Probe = Probe::new("failover", &["FAILOVER", "-"]);
 pub(crate) const REPLICAOF: Probe = Probe::new("replicaof", &["REPLICAOF", "-", "-"]);
 pub(crate) const CLUSTER_FAILOVER: Probe =

@@ -27,8 +27,8 @@ pub(crate) const SUPERVISION: [Probe; 4] = [
 
 /// Returns one of the [`PROMOTION`] commands that is disabled or renamed on this server, if there is any.
 pub(crate) fn hidden_command(server: &mut Server) -> Result<Option<&'static str>> {
-    // These probes have the wrong number of arguments. The server checks that before the ACL, so
-    // they need no permission and have no effect.
+    // These probes have the wrong number of arguments. The server checks that before the ACL, so they need no
+    // permission and are never executed.
     let probes: [&[&str]; 4] = [&["CONFIG"], &["SLAVEOF"], &["CLIENT"], &["EXEC", "-"]];
     for words in probes {
         let refusal = error(&server.send(words)?).unwrap_or_default();

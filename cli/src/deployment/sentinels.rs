@@ -24,8 +24,8 @@ pub(crate) fn are_watching(server: &mut Server) -> Result<bool> {
     Ok(number_field(&subscribers, CHANNEL) > Some(0))
 }
 
-/// Waits for the next Sentinel hello message, which takes up to two seconds. Returns the sender's
-/// address and its name for the primary.
+/// Waits for the next Sentinel hello message, which normally takes up to two seconds. Returns the sender's address and
+/// its name for the primary.
 pub(crate) fn overhear(node: &Node) -> Result<(Address, String)> {
     let mut connection = node.open()?;
     connection.call(cmd("SUBSCRIBE").arg(CHANNEL))?;

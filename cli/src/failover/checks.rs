@@ -1,4 +1,4 @@
-//! Collects the results of the checks before a failover, so that one run reports every problem.
+//! Collects the results of the checks before a failover, so that one run can report several problems.
 
 use crate::failure::{Failure, Result, report};
 use std::fmt::Display;

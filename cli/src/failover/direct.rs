@@ -29,7 +29,7 @@ pub(super) fn promote(shard: &mut Shard, address: Address) -> Result<Address> {
     }
 }
 
-/// Aborts a failover that hangs with writes paused. Returns a message that describes the result.
+/// Tries to abort a failover that hangs with writes paused. Returns a message that describes the result.
 pub(super) fn abort(shard: &mut Shard) -> String {
     // Abort only if no replica has been promoted, and check that again afterwards. FAILOVER ABORT makes the old server
     // a primary again, so the shard would otherwise have two.

@@ -312,8 +312,8 @@ impl Group {
         }
     }
 
-    /// Looks for Sentinels, and adds them and every server that they know to the group. The server that the first
-    /// Sentinel reports as the primary is moved to the front of `servers`.
+    /// Looks for Sentinels, and adds them and the servers that they report to the group. The primary named in the first
+    /// of their reports is moved to the front of `servers`.
     fn add_sentinels(&mut self, target: &Target) {
         self.supervisor = match self.find_sentinel(target) {
             Ok((first, service)) => Supervisor::Sentinels(Watch::read(first, service)),

@@ -77,8 +77,8 @@ impl Process {
         Some((metadata.dev(), metadata.ino()))
     }
 
-    /// Returns the other server processes that have the same `dir`. Sentinels and this server's forked children are
-    /// excluded.
+    /// Looks for other servers with the same `dir`, among the processes that we may inspect. Sentinels and this
+    /// server's forked children are excluded.
     pub(super) fn neighbours(&self) -> Vec<Self> {
         let folder = self.folder();
         let own_name = self.read("comm");

@@ -19,9 +19,9 @@ const CHECK_FOLDER: &str = "check whether another server shares its append-only 
 
 /// A way in which a restart could lose data. The string describes the risk and its fix.
 enum Risk {
-    /// Data would be lost under an ordinary workload.
+    /// Reported as a problem, which makes the doctor fail.
     Serious(String),
-    /// Data may be lost, depending on something that the doctor cannot check.
+    /// Reported only as a warning, because the risk is unconfirmed or depends on the workload.
     Possible(String),
 }
 

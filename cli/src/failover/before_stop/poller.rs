@@ -76,7 +76,7 @@ impl<T: Send + 'static> Poller<T> {
     }
 
     /// Waits until `deadline` at most for the replies to the last `send`. Returns the successful ones, keyed by server
-    /// address.
+    /// address. Workers marked `is_late` are skipped.
     pub(super) fn receive(&mut self, deadline: Instant) -> BTreeMap<String, T> {
         let mut replies = BTreeMap::new();
         for (name, worker) in self.workers.iter_mut().filter(|(_, one)| !one.is_late) {

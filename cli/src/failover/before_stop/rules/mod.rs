@@ -89,8 +89,7 @@ pub(super) struct Progress {
     pub(super) time_to_vote: Duration,
     /// For how long the number of connected replicas has been unchanged, with no [`Obstacle`] other than `RecentVote`.
     pub(super) stable_for: Duration,
-    /// Whether the stopping server has been the primary, or a replica connected to it, at any time since this command
-    /// started.
+    /// Whether any poll so far has shown the stopping server as the primary, or as a replica connected to the primary.
     pub(super) has_served: bool,
     pub(super) is_checked: bool,
 }
