@@ -34,8 +34,8 @@ pub(super) fn examine(group: Group) -> (Vec<Member>, Supervisor) {
     let examine_all =
         |found| in_parallel(&group.servers, |known| Member::examine_known(known, found));
     let mut members = examine_all(found);
-    // The doctor must not pass without having examined any server. In that case, try again with `Found::Named`, which
-    // reports denied access as an error instead of a warning.
+    // The doctor must not pass if it could examine no server at all. So try again with `Found::Named`, which reports
+    // denied access as an error instead of a warning.
     if found == Found::Discovered && members.iter().all(|member| !member.report.was_examined) {
         members = examine_all(Found::Named);
     }

@@ -24,7 +24,7 @@ pub(super) struct OutageCheck {
 }
 
 impl OutageCheck {
-    /// Returns a line with the server's address and the cause of its outage, if it has one.
+    /// Returns a line with the server's address and the cause, if an outage is detected.
     pub(super) fn run(
         &mut self,
         server: &mut Connection,

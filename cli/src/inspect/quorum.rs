@@ -1,5 +1,5 @@
-//! Determines a server's role in a quorum, and finds a node from which to read the quorum's locks. Every voting node
-//! has all wait queues, so one node is enough.
+//! Determines a server's role in a quorum, and finds a node from which to read the quorum's locks. A voting node
+//! normally has all wait queues, so one node is enough.
 
 use crate::connect::{Address, Connection, Node};
 use crate::deployment::Server;

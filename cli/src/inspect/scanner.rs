@@ -23,7 +23,7 @@ const MOST_SHOWN: u32 = 1_000;
 /// The maximum number of commands in one pipeline.
 const BATCH: usize = 500;
 
-/// How many keys one `SCAN` looks at.
+/// The maximum `COUNT` that is sent with `SCAN`.
 const PAGE: u32 = 1_000;
 
 type Key = Vec<u8>;
@@ -31,9 +31,9 @@ type Key = Vec<u8>;
 /// Which locks to look for.
 pub(crate) struct Search {
     pub(crate) pattern: String,
-    /// How many keys to scan per node and snapshot. `None` scans all keys.
+    /// Roughly how many keys to scan per node and snapshot. `None` scans all keys.
     pub(crate) limit: Option<u32>,
-    /// Whether to include locks written by other software.
+    /// Whether to include locks written by other software even if they are neither contended nor watched.
     pub(crate) foreign: bool,
     /// Whether to also read the data for `top`: statistics, the slow log, and the contended and
     /// watched locks.

@@ -10,7 +10,7 @@ use serde::Serialize;
 use std::cmp::Reverse;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// How many entries are read from a node.
+/// The maximum number of entries to read from a node.
 const COUNT: u32 = 100;
 
 /// The last millisecond that RFC 3339 can express.

@@ -83,7 +83,7 @@ pub(super) enum Probe {
     Granted,
 }
 
-/// Sends a plain `LOCK.ACQUIRE` to check that the lock is really busy. Fails if the server is refusing all locks.
+/// Sends a plain `LOCK.ACQUIRE` to check that the lock is really busy. Fails if the server rejects the request.
 ///
 /// The client library also reports "busy" in the quiet time, when the server pauses grants after a restart or failover.
 /// A plain request tells the two cases apart, because it gets a `QUIET` error for a free lock in the quiet time.

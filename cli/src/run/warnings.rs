@@ -42,7 +42,7 @@ pub(super) fn report_endless_key(warning: impl Display) {
     REPORTED.call_once(|| report(warning));
 }
 
-/// Rewords the client library's "cannot reach the server" warning if its cause is an error reply.
+/// Rewords the client library's "cannot reach the server" warning if its cause is recognised as an error reply.
 fn as_refusal(warning: &str) -> Option<String> {
     let (label, detail) = warning.strip_prefix(OUTAGE)?.split_once(": ")?;
     // Recover the server's error code. redis-rs prints its own name for a code that it knows, and prints any other code

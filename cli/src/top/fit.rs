@@ -5,8 +5,8 @@ use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 /// The columns that may be truncated on a narrow screen.
 const NAMES: [&str; 4] = ["KEY", "HOLDERS", "WAITERS", "NODE"];
 
-/// Sizes each column to its content, and then shrinks the widest of the [`NAMES`] columns until the
-/// table fits. The key matters most, so it may stay twice as wide as the others.
+/// Sizes each column to its content, and then shrinks the widest of the [`NAMES`] columns until the table fits, but not
+/// below the width of the column's heading. The key matters most, so it may stay twice as wide as the others.
 pub(super) fn column_widths(headings: &[&str], rows: &[Vec<String>], screen: u16) -> Vec<u16> {
     let screen = usize::from(screen);
     let mut columns: Vec<(&str, usize)> =

@@ -92,8 +92,8 @@ fn pause_and_switch(shard: &mut Shard, sentinel: &mut Sentinel) -> Result<Addres
         timeout,
         ..
     } = shard;
-    // Pause writes for longer than the two `wait_for` calls below can take. The pause ends by itself if this program is
-    // killed.
+    // Pause writes for the timeouts of the two `wait_for` calls below, plus a margin. The pause ends by itself if this
+    // program is killed.
     old.call((
         "CLIENT",
         "PAUSE",
