@@ -1,5 +1,5 @@
-//! What an operator sees: the module's keyspace events, `INFO lock`, settings, the log, and the structure of every
-//! reply in RESP2 and RESP3.
+//! What an operator sees: the module's keyspace events, `INFO lock`, settings, the log, and the structure of replies in
+//! RESP2 and RESP3.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,7 +55,7 @@ const FIELDS: [&str; 42] = [
     "watchdogs",
 ];
 
-/// A sequence of commands, each with the changes that it causes in `INFO lock`.
+/// A sequence of commands, each with the changes that it causes in `INFO lock`, apart from timings and memory use.
 const COUNTED: [(&str, &str); 73] = [
     ("LOCK.ACQUIRE k o 100000", "grants 1"),
     ("LOCK.ACQUIRE k o 100000", "refusals 1"),
@@ -628,7 +628,7 @@ on_every_server! {
         assert_eq!(seen, expected);
     }
 
-    /// Every lease that expires while its lock has a waiter emits `lock.expired` and is counted. That must also hold
+    /// Many locks expire, each with a waiter. Every expiry must emit `lock.expired` and be counted. That must also hold
     /// when Redis 8 deletes the key in the very millisecond of its deadline. `hz 500` runs active expiry often enough
     /// for this to happen to many of the keys.
     fn every_lease_that_expires_with_waiters_is_told_and_counted(flavour) {
@@ -952,8 +952,8 @@ on_every_server! {
         wait_until("no growth", || memory_after(10_000) < before + 30_000);
     }
 
-    /// Expired locks do not leak memory. The test enables eviction, because the module then gets a callback for each
-    /// removed key.
+    /// Expired locks do not leak memory. The test enables eviction, because the module then subscribes to key removals
+    /// (on Redis 7.2 and later).
     fn locks_that_expired_cost_no_memory(flavour) {
         let server = Server::build(flavour).without_follower().start();
         server.call("CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru");
@@ -1019,7 +1019,7 @@ on_every_server! {
         assert_eq!(fields(&server, "lock")["evicted_locks"], counted);
     }
 
-    /// A replica ignores `maxmemory`, so a promotion makes eviction possible without any change of settings.
+    /// By default a replica ignores `maxmemory`, so a promotion makes eviction possible without any change of settings.
     fn a_promoted_replica_warns_of_eviction_and_counts_it(flavour) needs(replicaof) {
         let primary = Server::start(flavour);
         let server = Server::build(flavour)
@@ -1066,7 +1066,7 @@ on_every_server! {
         }
     }
 
-    /// Checks the structure of each command's reply in RESP2 and RESP3. RESP2 has no maps and encodes nil differently.
+    /// Checks the structure of replies in RESP2 and RESP3. RESP2 has no maps and encodes nil differently.
     fn every_reply_has_its_shape_in_both_protocols(flavour) needs(cross_slot) {
         let mut called = BTreeSet::new();
         for is_resp3 in [false, true] {

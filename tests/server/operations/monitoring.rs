@@ -13,7 +13,7 @@ fn read(path: &str) -> String {
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// The names of the `INFO` metrics of both modules.
+/// The names of the numeric `INFO` fields of both modules.
 fn figures(server: &Server) -> BTreeSet<String> {
     let sections = ["lock", "quorum"].map(|section| server.info(section));
     assert!(sections.iter().all(|figures| !figures.is_empty()));
@@ -36,8 +36,8 @@ fn texts(json: &Value) -> Vec<&str> {
 }
 
 on_every_server! {
-    /// The Prometheus exporter's script returns every `INFO` metric of both modules. The exporter expects a flat list
-    /// of names and values, all as strings.
+    /// The Prometheus exporter's script returns every numeric `INFO` field of both modules. The exporter expects a flat
+    /// list of names and values, all as strings.
     fn the_script_of_the_exporter_has_every_figure(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE k o 60000");
@@ -63,7 +63,7 @@ on_every_server! {
         }
     }
 
-    /// The dashboard uses exactly the `INFO` metrics that are not deprecated.
+    /// The dashboard uses exactly the numeric `INFO` fields that are not deprecated.
     fn the_dashboard_shows_every_figure(flavour) {
         let dashboard: Value = serde_json::from_str(&read("grafana/redis-lock.json")).unwrap();
         let shown: BTreeSet<String> = texts(&dashboard)

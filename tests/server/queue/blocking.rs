@@ -109,7 +109,7 @@ on_every_server! {
             assert_eq!(server.call(("LOCK.RELEASE", "k", holder)), 1);
             let token = client.read().as_int();
             let expires = server.call("PEXPIRETIME k").as_int();
-            // A hand-over is a single `SET` of the next holder's record.
+            // The release and the hand-over are replicated as a single `SET` of the next holder's record.
             let write = format!("SET k {marker}:{token}:1:{tail} PXAT {expires}");
             assert_eq!(stream.writes(&server), [write.as_str()]);
             let seen = ["0 lock.released k", "0 set k", "0 expire k", "0 lock.handover k"];
@@ -514,7 +514,7 @@ on_every_server! {
         // Both `LOCK.RACQUIRE` requests of `b` were granted in one write, with two holds and the longer of their ttls.
         let write = format!("SET k lk1:{token}:2:b PXAT {}", token / 1_000 + 900_000);
         assert_eq!(stream.writes(&server), [write.as_str()]);
-        // A non-reentrant request stays queued, even if its owner now holds the lock.
+        // The `LOCK.ACQUIRE` of `b` is not re-entrant, so it stays queued although `b` now holds the lock.
         assert_eq!(queue(&server, "k"), "c b");
         server.call("LOCK.RELEASE k b");
         assert_held(&server, "k", "b", 1);

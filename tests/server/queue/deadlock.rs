@@ -20,7 +20,7 @@ fn connect(server: &Server, database: u32) -> Raw {
     client
 }
 
-/// The value of a setting of the module.
+/// The reply to `CONFIG GET name`: the setting's name and its value.
 fn setting(server: &Server, name: &str) -> Words {
     server.call(("CONFIG", "GET", name)).to_words()
 }
@@ -464,8 +464,8 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// Waiting for a permit (`LIMIT`) is not a deadlock when one holder waits for the requester, because any other
-    /// holder may free a permit.
+    /// Waiting for a permit (`LIMIT`) is not a deadlock when just one of two holders waits for the requester, because
+    /// the other holder may free a permit.
     fn a_client_that_wants_a_permit_waits_without_a_search(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE {x}z a 600000");

@@ -215,9 +215,9 @@ on_every_server! {
 
     /// Whether the grant or `CLIENT UNBLOCK` wins, the client's reply matches the state of the lock.
     ///
-    /// Redis 7.0 sends no reply if `CLIENT UNBLOCK ... TIMEOUT` finds a client that the module unblocked in the same
-    /// event loop iteration, because it asks the module for a reply only while the handle is still blocked. The client
-    /// then does not hold the lock, and its connection stays usable.
+    /// Redis 7.0 sends the waiter no reply if `CLIENT UNBLOCK ... TIMEOUT` follows the grant in the same event loop
+    /// iteration. It skips the module's timeout callback, because the module has already unblocked the client. The
+    /// client then does not hold the lock, and its connection stays usable.
     fn a_grant_and_client_unblock_in_the_same_turn_agree(flavour) {
         for form in ["TIMEOUT", "ERROR"] {
             let server = Server::start(flavour);
@@ -312,7 +312,7 @@ on_every_server! {
         assert_eq!(server.call("GET k"), record);
     }
 
-    /// Waiters prevent unloading, but held locks do not.
+    /// Waiters prevent unloading the module. A lock that is held without `WATCHDOG` does not.
     fn the_module_is_unloaded_when_nobody_waits_any_more(flavour) {
         let server = Server::start(flavour);
         let modules = server.call("MODULE LIST");

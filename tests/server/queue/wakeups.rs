@@ -64,7 +64,7 @@ enum End {
     WrongType,
 }
 
-/// The length in milliseconds of the short leases in this file, which the commands spell out as in `PX 20`.
+/// The length in milliseconds of the leases in [`SHORTER_LEASES`], where most commands spell it out, as in `PX 20`.
 const BRIEF: i64 = 20;
 
 /// Changes that free the lock. Commands separated by semicolons run atomically. See [`prepare`] for the initial keys.
@@ -111,7 +111,7 @@ const SHORTER_LEASES: [&str; 12] = [
     "PERSIST k;PEXPIRE k 20",
 ];
 
-/// Changes after which the same or another owner holds the lock for longer than any test runs.
+/// Changes after which the same or another owner holds the lock with a long lease or no expiry.
 const OTHER_HOLDS: [&str; 19] = [
     "PEXPIRE k 20;PERSIST k",
     "PEXPIRE k 20;PEXPIRE k 100000",
@@ -143,10 +143,8 @@ const OTHER_TYPES: [&str; 5] = [
     "DEL k;XADD k * f v",
 ];
 
-/// Commands that change the lock `k`, held by `a`, so that it does not become free at its original deadline. Each comes
-/// with the outcome for a client that waits for `k`. If the lease was extended or the lock replaced, the client keeps
-/// waiting. If `k` now has another type, the client gets `WRONGTYPE`, though on some servers not until the module
-/// rechecks the key at the original deadline.
+/// Commands that keep the lock `k`, held by `a`, from becoming free at its original deadline. Each is paired with the
+/// outcome for a waiter. On some servers `WRONGTYPE` arrives only at that deadline, when the module rechecks the key.
 const LATER_DEADLINES: [(&str, End); 9] = [
     ("LOCK.RENEW k a 100000", End::Waits),
     ("LOCK.RACQUIRE k a 100000", End::Waits),
@@ -380,8 +378,8 @@ on_every_server! {
         nobody_waits(&server);
     }
 
-    /// A release with a waiter is replicated as a single `SET` for the next holder, so not even a replica sees the lock
-    /// free in between.
+    /// A release that hands an exclusive lock to an exclusive waiter is replicated as a single `SET`, so not even a
+    /// replica sees the lock free in between.
     fn a_release_is_the_next_grant(flavour) {
         let server = Server::start(flavour);
         take(&server);

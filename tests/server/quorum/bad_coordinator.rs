@@ -1,4 +1,4 @@
-//! A coordinator that is slow, or whose clock is wrong, harms only its own clients, and only while that lasts.
+//! Coordinators that are slow, or whose clock is wrong. They must not lock out the clients of other coordinators.
 
 use super::relay::{Relay, behind};
 use super::setup::{coordinator, listed, node, set, until_refused, wait_voting, waiter};
