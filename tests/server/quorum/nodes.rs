@@ -766,7 +766,7 @@ on_every_server! {
         assert!(token > before, "the proposal was ahead of the clock");
     }
 
-    /// A node refuses to vote right after a restart if its persistence settings can lose writes.
+    /// A node refuses to vote right after a crash and restart if its persistence settings can lose writes.
     /// `no-appendfsync-on-rewrite` can lose them during a rewrite.
     fn a_file_that_is_not_always_safe_does_not_count(flavour) {
         for (name, value, error) in [
@@ -807,7 +807,7 @@ on_every_server! {
         assert_eq!(replica.call("LOCK.QUIET END"), "OK");
         let granted = replica.call("LOCK.NODE VOTE other o 1 5 8").as_int();
         assert!(granted > before, "{granted} is not after {before}");
-        // Each new promotion starts another quiet time, in which the node refuses to vote.
+        // A second promotion makes the node refuse to vote again.
         for role in ["127.0.0.1 1", "NO ONE"] {
             assert_eq!(replica.call(format!("REPLICAOF {role}")), "OK");
         }

@@ -1,5 +1,5 @@
-//! When several non-blocking requests compete for a free quorum lock, exactly one gets it. A lock that is really held
-//! is still refused.
+//! Non-blocking requests that compete for a free quorum lock. One should win even if the votes are split, but a lock
+//! that is really held must still be refused.
 
 use super::relay::{Relay, behind};
 use super::setup::{coordinator, listed, node, set, wait_voting};

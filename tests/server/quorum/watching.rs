@@ -118,8 +118,8 @@ on_every_server! {
         nodes[0].call("DEL k");
         counts(format!("LOCK.QRENEW k alice 600000 TOKEN {token}"), 0);
         counts(format!("LOCK.QRELEASE k alice TOKEN {token}"), 0);
-        // None of these counts as a lost lease: a duplicate release, a renewal after the release, and a release by a
-        // non-holder.
+        // None of these counts as a lost lease: a duplicate release, a renewal after the release, and a release without
+        // `TOKEN` by a non-holder.
         counts(format!("LOCK.QRELEASE k alice TOKEN {token}"), 0);
         counts(format!("LOCK.QRENEW k alice 600000 TOKEN {token}"), 0);
         counts("LOCK.QRELEASE k bob".to_owned(), 0);

@@ -154,7 +154,7 @@ const RENEWED: &[&str] = &["expire k", "lock.renewed k"];
 const RELEASED: &[&str] = &["lock.released k", "del k"];
 const INNER_RELEASED: &[&str] = &["lock.released k", "set k", "expire k"];
 
-/// Commands that change nothing, on the keys that [`fill`] makes.
+/// Commands that write nothing when run against the keys that [`fill`] creates.
 const IDLE: [&str; 24] = [
     "LOCK.ACQUIRE held x 100000",
     "LOCK.ACQUIRE held o 100000",
@@ -460,8 +460,8 @@ on_every_server! {
         assert_eq!(server.info_number("lock", "lock_watchdogs"), 0);
     }
 
-    /// A replica gets the same keys with or without the module. With the module, it can show locks but refuses to grant
-    /// them.
+    /// A read-only replica gets the same keys with or without the module. With the module, it can show locks but
+    /// refuses to grant them.
     fn a_replica_has_what_its_primary_has_and_grants_nothing(flavour) needs(replicaof) {
         let primary = Server::start(flavour);
         let replica = Server::build(flavour).replica_of(&primary).start();
@@ -621,7 +621,7 @@ on_every_server! {
         assert_ne!(server.call("EXISTS d"), server.call("EXISTS jobs"), "the job is locked, or still in the list");
     }
 
-    /// A server at `maxmemory` refuses new acquires with `OOM`, but holders can still renew and release.
+    /// A server at `maxmemory` normally refuses new acquires with `OOM`, but holders can still renew and release.
     fn a_server_out_of_memory_refuses_what_takes_more(flavour) needs(databases) {
         let server = Server::start(flavour);
         fill(&server);

@@ -1,5 +1,6 @@
-//! Keys written by other software. Any string, or a hash with one positive counter, counts as a held lock, so that
-//! clients of other lock libraries can run alongside the module's. Data that is no lock is rejected and left unchanged.
+//! Keys written by other software. Any string counts as a held lock, and so does a hash whose only field is a positive
+//! counter. This lets clients of other lock libraries run alongside the module's. A key that is not a lock is rejected
+//! and left unchanged.
 //!
 //! A test based on a bug report cites it as `repository#number`.
 

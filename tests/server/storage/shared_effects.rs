@@ -289,8 +289,7 @@ on_every_server! {
         // First case: `c` gets the permit that `a` releases.
         hand_over(&server, "a", [&mut client]);
         let mut seen = shown(&onlooker.stream.writes(&server));
-        // Ignore `PEXPIREAT`. It is replicated only if the latest deadline among the shares changes, which this test
-        // does not check.
+        // Ignore `PEXPIREAT`, since this case does not check updates of the key's TTL.
         seen.retain(|command| !command.starts_with("PEXPIREAT"));
         let writes = ["ZREM k t:a o:a", "ZADD k $o:c o:c $t:c t:c"];
         let writes = writes.map(|write| fill(&server, write));
@@ -386,7 +385,7 @@ on_every_server! {
         assert_eq!(members(&replica, "k").len(), 5);
     }
 
-    /// A server at `maxmemory` refuses new shares with `OOM`, but holders can still renew and release theirs.
+    /// A server at `maxmemory` normally refuses new shares with `OOM`, but holders can still renew and release theirs.
     fn a_server_out_of_memory_grants_no_shares(flavour) {
         let server = Server::start(flavour);
         for owner in ["a", "b"] {

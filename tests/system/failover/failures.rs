@@ -312,8 +312,8 @@ on_every_server! {
 on_servers! {
     [redis_8_8, redis_8_10]
 
-    /// No lock is lost if `CLIENT PAUSE WRITE` precedes `SENTINEL FAILOVER`. Two server versions are enough, since
-    /// `CLIENT PAUSE` behaves the same on all.
+    /// No lock is lost if `CLIENT PAUSE WRITE` precedes `SENTINEL FAILOVER`. This depends on the server's pause rather
+    /// than on the module, so the test runs on just two server versions.
     fn nothing_is_lost_if_writes_are_stopped_before(flavour) needs(replicaof, plaintext) {
         fail_over_without_loss(flavour, |site| {
             let paused = site.primary.server.call("CLIENT PAUSE 15000 WRITE");

@@ -71,7 +71,7 @@ pub(super) fn replicas_crash_and_start(site: &mut Deployment) {
     });
 }
 
-/// Adds `bytes` bytes to the replication stream without growing the dataset.
+/// Adds a little over `bytes` bytes to the replication stream without growing the dataset.
 fn write(primary: &Server, bytes: usize) {
     let mut writer = primary.raw();
     writer.send("MULTI");
@@ -81,7 +81,7 @@ fn write(primary: &Server, bytes: usize) {
     assert_eq!(replies[3].items().len(), 2);
 }
 
-/// A size that exceeds the replication backlog, whose default is 1 MB in Redis and 10 MB in Valkey.
+/// A size in bytes that exceeds the primary's replication backlog. The backlog's default size differs between servers.
 fn overflow(primary: &Server) -> usize {
     usize::try_from(primary.info_number("replication", "repl_backlog_size")).unwrap() + (2 << 20)
 }
@@ -202,7 +202,7 @@ pub(super) fn replicas_are_added(site: &mut Deployment) {
 
 /// Disconnects the real replicas, and then has an unauthorised replica and `redis-cli --rdb` send sync requests. The
 /// module must not mistake those for returning replicas. The disconnect is needed because the module inspects sync
-/// requests only while the primary lacks its replicas.
+/// requests only while the primary suspects that a failover has replaced it.
 pub(super) fn others_ask_while_the_links_are_down(site: &mut Deployment) {
     let primary = site.primary();
     ok(primary, "ACL SETUSER stray on >secret +ping +replconf");
