@@ -170,7 +170,7 @@ impl Fence {
         }
     }
 
-    /// Whether a token is so far ahead of `now` that no coordinator can have proposed it.
+    /// Whether a token is so far ahead of `now` that it is treated as forged.
     pub fn is_forged(token: Token, now: UnixMicros) -> bool {
         token.0 > now.0.saturating_add(MAX_PROPOSED_AHEAD)
     }
@@ -259,7 +259,7 @@ mod tests {
     }
 
     proptest! {
-        /// Tokens rise under arbitrary clock jumps and observed tokens.
+        /// Tokens rise under random clock jumps and observed tokens.
         #[test]
         fn tokens_rise(steps in prop::collection::vec((0..2_000u64, prop::option::of(1..3_000u64)), 1..100)) {
             let mut fence = Fence::default();

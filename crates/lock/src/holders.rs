@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The cached holder of one lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Holder {
-    /// The lock is free, or other software wrote it with a value that is not a valid owner name. Either way, no waiter
-    /// can be its holder.
+    /// No holder is known. For example, the lock is free, or other software wrote it with a value that is not a valid
+    /// owner name.
     #[default]
     Unknown,
     /// An exclusive holder and its token, which is `None` if other software wrote the lock.
@@ -23,7 +23,6 @@ pub enum Holder {
 }
 
 impl Holder {
-    /// Extracts the holder from a lock's `state`.
     pub(super) fn of(state: &LockState<'_>) -> Self {
         match state {
             // For a lock taken with a plain `SET`, the whole value is the holder's name. If that is not a valid owner
@@ -43,7 +42,7 @@ impl Holder {
         }
     }
 
-    /// Returns the holder in `state` if it differs from `self`.
+    /// Returns the holder in `state` if it may differ from `self`.
     pub(super) fn changed(&self, state: &LockState<'_>) -> Option<Self> {
         let is_same = match (self, state) {
             (Self::One(owner, token), LockState::Exclusive(hold)) => {
@@ -115,7 +114,6 @@ impl Holders {
         }
     }
 
-    /// Whether no holder is known.
     #[cfg(any(test, feature = "models"))]
     pub(super) fn is_empty(&self) -> bool {
         self.exclusive.is_empty() && self.shared.is_empty()

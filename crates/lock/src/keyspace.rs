@@ -51,10 +51,10 @@ pub trait Keyspace {
         true
     }
 
-    /// Whether the key holds a string, which means an exclusive lock.
+    /// Whether the key holds a string, which is the type that this module uses for exclusive locks.
     fn is_exclusive(&mut self, lock: Lock<'_>) -> bool;
 
-    /// The holders of a shared lock, or `None` if there are more than `limit`.
+    /// Lists the holders of a shared lock. Gives up and returns `None` if there are more than `limit`.
     fn sharers(&mut self, lock: Lock<'_>, limit: usize, now: UnixMillis) -> Option<Vec<OwnerBuf>>;
 
     /// Stores a new grant to `owner`.

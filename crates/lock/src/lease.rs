@@ -6,7 +6,7 @@
 
 use super::time::{UnixMicros, UnixMillis};
 
-/// The longest `ttl`: 2^53 - 1 milliseconds, the largest integer that every client reads exactly.
+/// The longest `ttl`: 2^53 - 1 milliseconds. Clients that store numbers as doubles read values up to this exactly.
 pub const MAX_TTL_MS: i64 = (1 << 53) - 1;
 
 /// How long a lease is to last from the moment it is granted or renewed: 1..=[`MAX_TTL_MS`]

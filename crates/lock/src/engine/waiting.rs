@@ -66,7 +66,7 @@ pub(super) struct Arrival {
 }
 
 impl<C: Client> Engine<C> {
-    /// Whether a request for a busy lock fails instead of waiting. If so, increments `stats.refusals`.
+    /// Returns whether to reply "busy" at once, without touching the queue. If so, increments `stats.refusals`.
     pub(super) fn refuses_wait(
         &mut self,
         request: &Request<'_>,
@@ -77,8 +77,8 @@ impl<C: Client> Engine<C> {
         is_over
     }
 
-    /// Queues a request that cannot be granted now. A retried `QUEUE` request refreshes its existing queue entry
-    /// instead, and `QUEUE 0` removes that entry.
+    /// Queues a request that cannot be granted now. If a retried `QUEUE` request has an unexpired queue entry,
+    /// refreshes that entry instead. `QUEUE 0` removes the entry.
     pub(super) fn wait(
         &mut self,
         keys: &mut impl Keyspace,
@@ -118,7 +118,7 @@ impl<C: Client> Engine<C> {
         let user = caller.with_user(|name| self.users.named(name));
         let client_id = caller.client_id();
         // Check for deadlocks and full queues. A request that returns to its earlier queue position skips both checks,
-        // since it passed them when it first arrived.
+        // since it was already admitted once.
         if arrival.rank.is_none() {
             if !arrival.is_held_back {
                 let new_waiter = NewWaiter {
@@ -172,8 +172,8 @@ impl<C: Client> Engine<C> {
         Ok(outcome)
     }
 
-    /// Fails with `DEADLOCK` if the request would wait for a lock that its owner already holds, or would close a cycle
-    /// of owners that wait for each other.
+    /// Fails with `DEADLOCK` if the request would wait for a lock that its owner already holds, or if a bounded search
+    /// finds that it would close a cycle of waiting owners.
     fn check_deadlock(
         &mut self,
         keys: &mut impl Keyspace,

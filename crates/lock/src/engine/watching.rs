@@ -1,4 +1,4 @@
-//! Runs watchdog renewals, and closes connections whose leases cannot be renewed.
+//! Runs watchdog renewals, and handles the leases that cannot be renewed.
 
 use super::{Engine, SLICE};
 use crate::keyspace::{Keyspace, LockEvent};

@@ -147,7 +147,7 @@ impl Isolation {
         !is_one_of_two && (has_lost_majority || has_stalled)
     }
 
-    /// Records a replica's request to sync from position `from`, which is `None` if it has no replication history.
+    /// Records a replica's request to sync from position `from`, which is `None` if the request names none.
     pub fn asked_to_sync(&mut self, from: Option<Position>, now: Now) {
         let State::Isolated(gap) = &mut self.state else {
             return;

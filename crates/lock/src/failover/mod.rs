@@ -240,7 +240,7 @@ impl Demotion {
     }
 }
 
-/// The elapsed time on whichever clock advanced more. The wall clock can be set back, and the monotonic clock stops
+/// The elapsed time on whichever clock advanced more. The wall clock can be set back, and the monotonic clock can stop
 /// while a virtual machine is paused.
 fn elapsed_ms(from: Now, to: Now) -> u64 {
     let wall = to.wall.0.saturating_sub(from.wall.0);

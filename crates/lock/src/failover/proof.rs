@@ -36,8 +36,8 @@ pub struct Proof {
     /// The old primary's replication position at its demotion.
     pub(super) end: Position,
     pub(super) successor: ReplicationId,
-    /// The time from when the old primary last met `min-replicas-to-write` until it began to replicate from its
-    /// successor.
+    /// The time from when the old primary last met `min-replicas-to-write` until it noticed that it was replicating
+    /// from its successor.
     pub(super) gap_ms: u64,
     pub(super) highest_token: u64,
     /// The old primary's wall time when it issued the proof.

@@ -37,7 +37,7 @@ pub enum Rejection {
 }
 
 impl Rejection {
-    /// The code of the error reply: `TRYAGAIN` if another attempt may succeed, and `NOPROOF` otherwise.
+    /// The code of the error reply: `TRYAGAIN` if the caller should retry, and `NOPROOF` otherwise.
     pub fn code(self) -> &'static str {
         match self {
             Self::NotFollowing | Self::NoMajority | Self::Clocks(_) => "TRYAGAIN",

@@ -1,6 +1,6 @@
 //! Key patterns from the configuration, such as `leader:* *:election scheduler`.
 //!
-//! They are matched on every release, so for speed a pattern may contain only one `*`.
+//! They are matched on the release path, so for speed a pattern may contain only one `*`.
 
 use std::str::FromStr;
 

@@ -35,7 +35,7 @@ pub(super) fn all() -> Vec<Example> {
     [of_proofs(), of_returns()].concat()
 }
 
-/// Histories in which server 1 replaces server 0, and a replica then returns to server 0.
+/// Histories in which server 1 replaces server 0, and server 0 then hears from a replica again.
 fn of_returns() -> Vec<Example> {
     let mut all = Vec::new();
     let mut add = |rule, parts: &[&[Step]]| all.push((rule, THREE, parts.concat()));
