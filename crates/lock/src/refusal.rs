@@ -17,8 +17,8 @@ pub enum Refusal {
     OwnerWaits,
     #[error("ENDED this request is over: its lock was released, or it gave up its place")]
     Ended,
-    /// Grants are paused for this many more milliseconds (the quiet time). The lock looks available, but it may have a
-    /// holder that this server does not know of.
+    /// Grants are paused (the quiet time), because locks may have holders that this server does not know of. The value
+    /// is an estimate of the milliseconds left.
     #[error(
         "QUIET {0} ms left: new locks are paused after a restart, failover, stall or loss of replicas; see LOCK.DOCTOR"
     )]
@@ -50,8 +50,8 @@ pub enum Refusal {
     /// Like `Moved`, but the slot is still migrating.
     #[error("ASK {0}")]
     Ask(String),
-    /// The slot of a multi-key request is migrating, so its keys may be split between two nodes. Cluster clients retry
-    /// on `TRYAGAIN`.
+    /// The request cannot be redirected to a single cluster node, for example because a slot migration may have split
+    /// its keys between two. Cluster clients retry on `TRYAGAIN`.
     #[error("TRYAGAIN some of these locks are moving to another server")]
     TryAgain,
     #[error("UNBLOCKED this server is a replica now, retry on the new primary")]

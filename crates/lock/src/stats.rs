@@ -2,7 +2,7 @@
 
 use hdrhistogram::Histogram;
 
-/// The histogram's upper bound, one day. Longer waits are clamped to it.
+/// The longest wait that the histogram must cover, one day. Longer waits may be clamped.
 const LONGEST_WAIT_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// The counters that `INFO lock` reports.
@@ -12,13 +12,13 @@ pub struct Stats {
     pub grants: u64,
     /// Re-entries: acquires that added a hold to a lock that their owner already held.
     pub reentries: u64,
-    /// Retries that got the original request's reply.
+    /// Retries of an acquire that was already granted, or of a release that was already processed.
     pub repetitions: u64,
-    /// Acquires answered with nil at once.
+    /// Acquires that found the lock busy and could not wait. `QUEUE 0` is not counted.
     pub refusals: u64,
     /// Holds released by their owner.
     pub releases: u64,
-    /// Releases answered with 0 or -1.
+    /// Releases that found no matching hold, and were not recognised as retries.
     pub stale_releases: u64,
     /// Leases renewed by their owner.
     pub renewals: u64,
@@ -64,7 +64,7 @@ pub struct Stats {
 pub struct WaitTimes(Option<Histogram<u64>>);
 
 impl WaitTimes {
-    /// Records one wait. Times over a day count as a day.
+    /// Records one wait. Times over a day may be clamped.
     pub fn record(&mut self, ms: u64) {
         if self.0.is_none() {
             self.0 = Histogram::new_with_bounds(1, LONGEST_WAIT_MS, 2).ok();

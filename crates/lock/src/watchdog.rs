@@ -64,8 +64,8 @@ impl Watch {
         self.is_retry || now.0.saturating_sub(self.due.0) >= 2 * period_ms(self.ttl)
     }
 
-    /// Returns the new deadline, `Ok(None)` if the lease already lasts longer, or `Err` if the hold is lost. `state`
-    /// must have been read for the watch's owner.
+    /// Returns the new deadline, `Ok(None)` if the lease needs no extension, or `Err` if the hold is lost. `state` must
+    /// have been read for the watch's owner.
     pub fn renew(&self, state: &LockState<'_>, now: UnixMillis) -> Result<Option<Deadline>, Lost> {
         let own = state
             .own(self.owner.as_owner())
@@ -387,7 +387,8 @@ impl WatchTable {
         self.due.first().map(|(due, _)| *due)
     }
 
-    /// Returns one watch that is due at `now`, and reschedules or removes it. Caps its TTL at the current `max_ttl`.
+    /// Returns one watch that is due at `now`. Removes the watch if it has ended. Otherwise caps its TTL at `max_ttl`,
+    /// and schedules its next renewal.
     pub fn take_due(
         &mut self,
         now: MonotonicMillis,

@@ -225,7 +225,7 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// Removes a waiter from its queues.
+    /// Like [`leave`](Self::leave), but schedules no rechecks, and returns the whole entry.
     pub(super) fn remove(&mut self, ticket: Ticket) -> Option<Entry<C>> {
         let entry = self.waiters.remove(&ticket)?;
         self.held_back.remove(&ticket);

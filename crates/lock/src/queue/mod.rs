@@ -15,8 +15,8 @@
 //! lock is due for a recheck. A recheck reads the lock's key and offers the lock to its waiters. It is due when a lease
 //! expires, or immediately if the key [changed](WaitTable::mark) or the first waiter left.
 //!
-//! Queue operations are O(log n) in the number of waiters, times the number of locks in the request. A hand-over also
-//! visits the new holder's other requests for the same lock.
+//! Adding or removing a waiter is O(log n) in the number of waiters, times the number of locks in the request. A
+//! hand-over also visits the new holder's other requests for the same lock.
 
 mod changes;
 mod due;
@@ -79,7 +79,7 @@ struct Queue {
     /// The waiters that want the lock exclusively.
     exclusive: BTreeSet<Ticket>,
     /// The earliest known deadline among the lock's leases. If the lock is found free after this deadline, the
-    /// hand-over to the next waiter is reported as an expiry.
+    /// hand-over to the next waiter is reported as an expiry, unless a release triggered it.
     ///
     /// A change to the key outside the module makes the real deadline unknown. [`WaitTable::mark`] then stores 0, so
     /// that a key which turns out to be missing counts as expired. For a deletion it stores `None`, since that is not

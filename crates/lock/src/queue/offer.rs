@@ -203,7 +203,7 @@ impl<C: Client> WaitTable<C> {
         })
     }
 
-    /// Also grants the new holder's other waiting requests for this lock, if they are re-entries or duplicates. The new
+    /// Tries to grant the new holder's other waiting requests for this lock too, as re-entries or duplicates. The new
     /// holder is the owner of `granted[0]`.
     fn grant_same_owner(
         &mut self,

@@ -52,7 +52,7 @@ pub struct Orphans {
     /// The size of `returning` after its expired entries were last removed. They are removed again once it has more
     /// than doubled.
     returning_kept: usize,
-    /// No waiter is dropped before this time. `writes_paused` sets it, since clients cannot retry while writes are
+    /// No grace period ends before this time. `writes_paused` sets it, since clients cannot retry while writes are
     /// paused.
     grace_until: MonotonicMillis,
 }
@@ -63,7 +63,8 @@ impl Orphans {
         !self.places.is_empty()
     }
 
-    /// Records that a connection has closed, and schedules the messages that prompt its waiters to retry.
+    /// Called when a connection closes. If that leaves [orphans](Orphans), schedules the messages that prompt their
+    /// client to retry.
     pub fn connection_closed(&mut self, client: ClientId, now: MonotonicMillis) {
         if self.next_place(client, Ticket::FIRST).is_some() && self.closed.insert(client) {
             let due = MonotonicMillis(now.0 + NOTIFY_AFTER_MS);
@@ -71,8 +72,8 @@ impl Orphans {
         }
     }
 
-    /// Keeps the waiters of closed connections for at least `GRACE_AFTER_PAUSE_MS` from `now`, because their clients
-    /// cannot retry while the server pauses writes.
+    /// Extends the grace period of closed connections to at least `GRACE_AFTER_PAUSE_MS` from `now`, because their
+    /// clients cannot retry while the server pauses writes.
     pub fn writes_paused(&mut self, now: MonotonicMillis) {
         self.grace_until = MonotonicMillis(now.0 + GRACE_AFTER_PAUSE_MS);
     }

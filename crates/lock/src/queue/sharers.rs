@@ -63,7 +63,7 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// The ticket that the next waiter will get.
+    /// The ticket for the next waiter that joins at the end of a queue.
     pub(crate) fn end(&self) -> Ticket {
         Ticket(self.next_ticket)
     }

@@ -1,8 +1,9 @@
 //! Remembers the results of recent requests, so that retries are idempotent.
 //!
 //! Client libraries resend a command when its reply does not arrive. It must not take effect twice: a second release
-//! would release an outer hold, and a second acquire would retake a released lock. So the results of requests with a
-//! `REQID` are remembered for `KEPT_MS`. A release with `TOKEN` is remembered too, if it ended the owner's last hold.
+//! would release an outer hold, and a second acquire would retake a released lock. So grants, withdrawals and releases
+//! with a `REQID` are remembered for `KEPT_MS`. A release with `TOKEN` is remembered too, if it ended the owner's last
+//! hold.
 //!
 //! Entries have a fixed size, because they store randomly seeded hashes (fingerprints) instead of names. To save space,
 //! the end of a hold is recorded in its acquire's entry where possible. A lookup finds a wrong entry only if hashes
@@ -106,8 +107,8 @@ impl Replays {
             .is_some_and(|entry| entry.kind() == Kind::Released)
     }
 
-    /// Whether the hold with this token was released, by a request that did not give both `TOKEN` and `REQID`. Only
-    /// then may a later release without a `REQID` count as a retry, and succeed again.
+    /// Whether the hold with this token is known to have been released by a request that did not give both `TOKEN` and
+    /// `REQID`. Only then may a later release without a `REQID` count as a retry, and succeed again.
     ///
     /// Releases with both options are excluded because an operator's forced release has that form. When the real holder
     /// releases later, its request must not be mistaken for a retry. It must fail, so that the holder learns that it

@@ -1,4 +1,4 @@
-//! A segment of the replay cache: a few seconds of entries, indexed by request and by hold.
+//! A segment of the replay cache: the entries from one time interval, indexed by request and by hold.
 //!
 //! A segment is allocated once and dropped whole, so it never rehashes and its size is known.
 

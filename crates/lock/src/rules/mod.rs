@@ -248,7 +248,7 @@ pub enum Remainder {
     Free,
     /// The owner still has holds: overwrite the record with this one.
     Record(Put),
-    /// The owner still has holds in another library's hash lock: store this count.
+    /// The lock is a hash that other software wrote, and the owner still has holds: store this hold count.
     HashCount(u64),
     /// The lock is shared: remove the owner's share, and keep any others.
     OtherShares,
