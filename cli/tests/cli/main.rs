@@ -30,3 +30,4 @@ mod run;
 mod signals;
 mod support;
 mod top;
+mod troubleshooting;

@@ -6,7 +6,7 @@ import pytest
 import redis
 import redis.asyncio
 
-from redis_lock_client import Lock, LockError
+from redis_lock_client import AsyncLock, Lock, LockError
 from testkit import ROOT, Proxy, Server, temporary
 
 PAGE = (ROOT / "docs/troubleshooting.md").read_text()
@@ -53,6 +53,14 @@ def short_lease(server, _client):
         proxy.stop()
 
 
+def asyncio_client(server, _client):
+    Lock(redis.asyncio.Redis(port=server.port), "k")
+
+
+def blocking_client(_server, client):
+    AsyncLock(client, "k")
+
+
 def unknown_client(server, _client):
     client = redis.Sentinel([("127.0.0.1", server.port)]).master_for("main")
     del client.connection_pool.sentinel_manager
@@ -68,7 +76,8 @@ MISTAKES = {
     "no reply from the server": paused,
     "raise ttl": short_lease,
     "unexpected keyword argument": lambda _, client: Lock(client, "k", timeout=5),
-    "must be a blocking client": lambda server, _: Lock(redis.asyncio.Redis(port=server.port), "k"),
+    "client must be a blocking client of redis-py or valkey-py": asyncio_client,
+    "client must be an asyncio client of redis-py or valkey-py": blocking_client,
     "this version of the Redis client is not supported": unknown_client,
 }
 

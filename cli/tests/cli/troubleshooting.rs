@@ -1,0 +1,30 @@
+//! Provokes the errors in the troubleshooting page's section "Errors from the command".
+
+use crate::support::{redis_lock, redis_lock_at, urls};
+use testkit::{Server, free_port, on_servers, root};
+
+on_servers! {
+    [redis_8_8]
+
+    fn the_command_reports_each_error_that_the_page_quotes(flavour) {
+        let (server, protected) = (Server::start(flavour), Server::start(flavour));
+        assert_eq!(protected.call("CONFIG SET requirepass secret"), "OK");
+        let mistakes = [
+            redis_lock_at(&urls([free_port()]), "list"),
+            redis_lock(&protected, "list"),
+            redis_lock(&server, "-a secret list"),
+            redis_lock(&server, "run --ttl 30 job -- true"),
+            redis_lock(&server, "run job"),
+            redis_lock(&server, "acquire job"),
+            redis_lock(&server, "run job -- ./missing"),
+        ];
+        let page = std::fs::read_to_string(root().join("docs/troubleshooting.md")).unwrap();
+        let section = page.split("\n## ").find(|section| section.starts_with("Errors from the command")).unwrap();
+        let quotes: Vec<_> = section.lines().filter_map(|row| row.strip_prefix("| `")?.split('`').next()).collect();
+        assert_eq!(quotes.len(), mistakes.len());
+        for (quote, mut mistake) in quotes.into_iter().zip(mistakes) {
+            let output = mistake.output().unwrap();
+            assert!(String::from_utf8_lossy(&output.stderr).contains(quote), "{quote}: {output:?}");
+        }
+    }
+}
