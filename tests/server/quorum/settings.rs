@@ -54,6 +54,7 @@ on_every_server! {
 
     fn a_configuration_file_can_have_all_settings(flavour) needs(plaintext) {
         let other = Server::build(flavour).aof().start().into_new_node();
+        other.call("ACL SETUSER coordinator on >open-sesame ~* +@all");
         let server = Server::build(flavour)
             .aof()
             .config("quorum.nodes", &address(&other))
@@ -62,7 +63,6 @@ on_every_server! {
             .config("quorum.password", "open-sesame")
             .start();
         assert_eq!(get(&server, "quorum.nodes"), address(&other));
-        other.call("ACL SETUSER coordinator on >open-sesame ~* +@all");
         let reply = server.call("LOCK.QACQUIRE k o 50000");
         let token = token(&reply);
         assert_eq!(held(&other, "o"), Some(token));
