@@ -155,9 +155,9 @@ on_servers! {
         assert_eq!(primary.call("SET a 1"), "OK");
     }
 
-    /// If the new primary would have to pause grants (the quiet time), `failover` requires `--accept-quiet-time`. A
-    /// primary without the module stands in for an old release: neither supports `LOCK.QUIET PROOF`, which ends that
-    /// pause early.
+    /// A new primary pauses grants (the quiet time). If no proof from the old primary could end that pause early,
+    /// `failover` requires `--accept-quiet-time`. Here the old primary runs without the module, to imitate a version
+    /// that lacks `LOCK.QUIET PROOF`.
     fn a_foreseeable_quiet_time_has_to_be_accepted(flavour) needs(replicaof, own_config) {
         let old = Server::build(flavour).without_module().without_follower().start();
         let new = Server::build(flavour).config("lock.max-ttl", "600000").replica_of(&old).start();

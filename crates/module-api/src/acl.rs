@@ -97,8 +97,9 @@ impl Context<'_> {
         })
     }
 
-    /// Whether `user`, who sent the current command, may publish to `channel`. If the user is not in the ACL, checks
-    /// instead whether it may `SUBSCRIBE`, which uses the same ACL channel patterns.
+    /// Whether `user`, who sent the current command, may publish to `channel`. A user that a module created is not in
+    /// the ACL, so it is checked with a dry run of `SUBSCRIBE`, which uses the same channel patterns. Before Redis 7.2,
+    /// such a user is denied.
     pub fn may_publish(self, user: &[u8], channel: &[u8]) -> bool {
         let flags = raw::REDISMODULE_CMD_CHANNEL_PUBLISH;
         let channel = OwnedStr::new(channel);

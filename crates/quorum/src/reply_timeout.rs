@@ -35,7 +35,7 @@ impl ReplyTimeout {
         }
     }
 
-    /// Records that a node has agreed or refused. Errors do not count.
+    /// Records that a node has agreed or refused. Do not call it for an error.
     pub fn replied(&mut self, node: usize, health: &Health, now: MonotonicMicros) {
         self.replied.insert(node);
         if self.replied.count() >= health.nodes().majority() {

@@ -86,7 +86,7 @@ pub struct NewPrimary {
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
     pub quiet_ms: u64,
-    /// How long a replica that has stopped responding still counts towards `min-replicas-to-write`.
+    /// How long a replica that has stopped responding can still count towards `min-replicas-to-write`.
     pub lag_ms: u64,
     pub needed_replicas: u64,
 }

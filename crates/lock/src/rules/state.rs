@@ -17,8 +17,8 @@ pub enum LockState<'a> {
     Shared(Shares),
 }
 
-/// The request for which a lock's state is read. It selects the details to load from a shared lock, which can have many
-/// holders.
+/// Identifies who reads a lock's state. A shared lock can have many holders, so only this owner's share and a summary
+/// are loaded.
 #[derive(Clone, Copy, Debug)]
 pub struct Requester<'a> {
     pub owner: Owner<'a>,

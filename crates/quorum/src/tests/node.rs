@@ -66,7 +66,7 @@ pub(super) struct Node {
 
 const LOCK: Lock<'_> = Lock { db: 0, key: b"k" };
 
-/// By how much the wall clock is ahead of the monotonic clock.
+/// How far the wall clock is ahead of the monotonic clock, in milliseconds.
 const AHEAD: i64 = 1_000_000;
 
 fn bit(attempt: Attempt) -> u64 {

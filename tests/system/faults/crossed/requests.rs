@@ -91,9 +91,8 @@ impl<'a> Requests<'a> {
                 let first = acquire.pending_since.unwrap_or(sent);
                 for key in self.lane.locks(self.seat) {
                     self.record(key, kind, first, Outcome::Granted(token));
-                    // The grant was recorded above with the send time of the earliest attempt that may have been
-                    // granted. If the token came in the reply to a later retry, record that retry too, since it
-                    // restarted the lease.
+                    // An earlier attempt may already have been granted, so the grant above is dated from `first`. If
+                    // this attempt is a later retry, record it too, because a retry restarts the lease.
                     if first < sent {
                         let is_inherited = acquire.ports.len() > 1;
                         let claim = Kind::Claim {

@@ -401,8 +401,9 @@ impl<'h> Checker<'h> {
         }
     }
 
-    /// Finds a grant's original request and its re-entries. Candidates are the requests that received the token, and
-    /// the owner's requests in `missed`, whose reply was lost.
+    /// Finds the request that created `grant`, and those that re-entered it. The candidates are the requests that
+    /// received its token, and those in `missed`: the owner's acquires that may have been granted without receiving a
+    /// token.
     fn find_holders_of(&self, grant: &mut Grant, missed: &mut BTreeSet<(usize, usize)>) -> Checked {
         let ops = self.ops();
         for index in &grant.told {
@@ -449,7 +450,7 @@ impl<'h> Checker<'h> {
 
     /// Finds the requests that got a hold under `grant` but never received the reply. If the replication stream shows
     /// more holds than clients got replies for, each extra hold is matched to a request from `missed`, the owner's
-    /// requests whose reply was lost.
+    /// requests that may have been granted without receiving a token.
     ///
     /// Returns two lists: the matched requests, and every candidate for a hold that more than one request could
     /// explain.
