@@ -776,7 +776,9 @@ on_every_server! {
             ("appendfsync", "no", Some("NOVOTE")),
             ("appendonly", "no", Some("NOVOTE")),
         ] {
-            let node = Server::build(flavour).aof().config(name, value).start().into_new_node();
+            let node = Server::build(flavour).aof().config(name, value).start();
+            assert_eq!(vote(&node, "o", 1, 5, 4, "").error_code(), Some("NOVOTE"), "a new node with {name} {value}");
+            let node = node.into_new_node();
             assert!(node.call("LOCK.NODE VOTE other o 50000 5 6").as_int() > 0);
             let reply = vote(&node.kill().start(), "o", 1, 5, 7, "");
             assert_eq!(reply.error_code(), error, "{name} {value}");
