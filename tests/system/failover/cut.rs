@@ -25,7 +25,7 @@ fn settings(to_write: u32, max_lag: u32) -> [(&'static str, String); 3] {
 ///
 /// Returns the old primary's reply to `c`, and whether `b` has received any reply or been disconnected. Returns `None`
 /// if the lease expired before `a` could renew it.
-fn stand_still(flavour: Flavour, lease: u64) -> Option<(Reply, bool)> {
+fn stall_primary(flavour: Flavour, lease: u64) -> Option<(Reply, bool)> {
     let site: Site = Site::start(flavour, &settings(1, 2));
     let primary = &site.primary;
     let taken = Instant::now();
@@ -134,7 +134,7 @@ on_every_server! {
     /// A primary that was replaced while it was suspended must not grant the lock when it resumes. The risk is that it
     /// sees the lease as expired before it notices that its replicas are gone.
     fn a_primary_grants_nothing_after_a_stall(flavour) needs(replicaof, plaintext) {
-        let seen = [5_000, 10_000, 20_000, 40_000].into_iter().find_map(|lease| stand_still(flavour, lease));
+        let seen = [5_000, 10_000, 20_000, 40_000].into_iter().find_map(|lease| stall_primary(flavour, lease));
         let (answer, is_granted) = seen.expect("a renewal");
         assert!(!matches!(answer, Reply::Int(_)) && !is_granted, "{answer:?}, {is_granted}");
     }
