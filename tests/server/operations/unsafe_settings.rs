@@ -16,7 +16,7 @@ on_every_server! {
         let token = primary.call("LOCK.ACQUIRE held o 1000000").as_int();
         let replica = Server::build(flavour).config("replica-read-only", "no").replica_of(&primary).start();
         replica.wait_in_sync_with(&primary);
-        // Without `lock.max-ttl` the module guarantees nothing across servers, so a writable replica may grant locks.
+        // A writable replica may grant locks as long as `lock.max-ttl` is not set.
         assert!(replica.call("LOCK.ACQUIRE local o 1000000").as_int() > 0);
         let advice = doctor(&replica);
         assert!(advice.contains("CONFIG SET replica-read-only yes.") && !advice.contains("grants no locks"), "{advice}");
@@ -61,9 +61,11 @@ on_every_server! {
         assert!(!(doctor(&server) + &server.log()).contains("disabled or renamed"));
     }
 
-    /// Locks are persisted even if the ACL denies the native commands that store them, such as `SET`. That is why
-    /// `LOCK.DOCTOR` recommends ACLs instead of `rename-command`. The test also lists the commands in the append-only
-    /// file. Apart from `SELECT`, they must be those that `LOCK.DOCTOR` warns about when they are disabled.
+    /// Locks are written to the append-only file even if the ACL denies the native commands that store them, such as
+    /// `SET`. That is why `LOCK.DOCTOR` recommends ACLs instead of `rename-command`.
+    ///
+    /// The commands in that file, apart from `SELECT`, must be the ones that `LOCK.DOCTOR` says are needed to store
+    /// locks.
     fn locks_are_stored_although_the_acl_denies_those_commands(flavour) needs(own_config) {
         let server = Server::build(flavour).aof().without_follower().start();
         server.call("HSET hash o 2");

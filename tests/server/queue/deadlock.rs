@@ -119,7 +119,7 @@ on_every_server! {
         let cycle = deadlock("a waits for k held by a");
         for request in ["LOCK.ACQUIRE k a 600000 BLOCK 0", "LOCK.ACQUIRE k a 1 REQID s BLOCK 5"] {
             assert_eq!(client.call(request), cycle);
-            // A request in a transaction cannot block, so it cannot deadlock.
+            // `BLOCK` does not wait in a transaction, so the request gets nil rather than `DEADLOCK`.
             client.pipeline(["MULTI", request]);
             assert_eq!(client.call("EXEC"), Reply::Array(vec![Reply::NilBulk]));
         }
@@ -376,8 +376,8 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// Deadlock detection notices when a reader starts to wait, or gains or releases a share. It caches which readers
-    /// are waiting, and that cache must not go stale.
+    /// Deadlock detection caches which readers are waiting. It must still notice when a reader starts to wait, or gains
+    /// or releases a share.
     fn a_reader_that_begins_to_wait_or_to_share_is_in_the_next_cycle(flavour) {
         let server = Server::start(flavour);
         let queue = |lock: &str, owner: &str, mode: &str| {
@@ -541,8 +541,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// Deadlock detection finds a cycle through a queue of 300 multi-key requests. The search should take linear, not
-    /// quadratic, time in the length of the queue.
+    /// Deadlock detection finds a cycle through a queue of 300 multi-key requests.
     fn a_long_queue_for_several_locks_is_gone_through_once(flavour) {
         const OWNERS: usize = 300;
         let server = Server::start(flavour);

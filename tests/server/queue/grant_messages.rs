@@ -22,7 +22,8 @@ fn message(inbox: &mut Raw) -> String {
     inbox.read().items()[2].as_text().to_owned()
 }
 
-/// Reads the grant message for `owner`. Returns the token, and the end of the lease in milliseconds since queueing.
+/// Reads the grant message for `owner`. Returns the token, and the milliseconds from when the request was queued until
+/// its lease ends.
 fn grant(inbox: &mut Raw, owner: &str) -> (i64, i64) {
     let message = message(inbox);
     match message.split(' ').collect::<Vec<_>>()[..] {

@@ -211,7 +211,7 @@ on_every_server! {
         nothing_is_left(&server);
     }
 
-    /// A waiter gets a permit however it is freed: by a release, an expiry or the removal of the key (redisson#2045,
+    /// A waiter gets a permit that is freed by a release, an expiry or the removal of the key (redisson#2045,
     /// redisson#2444).
     fn a_permit_is_handed_over_whatever_frees_it(flavour) {
         let server = Server::start(flavour);
@@ -249,7 +249,7 @@ on_every_server! {
         nothing_is_left(&server);
     }
 
-    /// An operator may edit the sorted set with native commands, which must also wake the waiters.
+    /// A waiter gets a permit that an operator frees by editing the lock's sorted set with native commands.
     fn a_permit_is_handed_over_when_somebody_takes_it_out_by_hand(flavour) {
         let server = Server::start(flavour);
         for (commands, freed) in [
@@ -308,7 +308,7 @@ on_every_server! {
     /// Shares still expire at their own deadlines, and waiters are granted, after `PERSIST` has removed the key's TTL.
     fn shares_expire_in_a_key_that_was_made_to_persist(flavour) {
         let server = Server::start(flavour);
-        // 20 ms, or more on slow servers, so that `PERSIST` runs before the shares expire.
+        // A lease long enough for `PERSIST` to run before the shares expire: 20 ms, or more under Valgrind.
         let brief = deadline().as_millis() / 500;
         let shared = |owner| format!("LOCK.ACQUIRE k {owner} {LONG} SHARED");
         let shorten = |(owner, ttl)| format!("LOCK.RENEW k {owner} {ttl}");
