@@ -323,7 +323,7 @@ on_every_server! {
     }
 }
 
-/// Stores a key of each type, and one in another database.
+/// Stores keys of six different types, and one more key in another database.
 fn fill(server: &Server) {
     let replies = server.raw().pipeline([
         "SET string v",

@@ -212,7 +212,7 @@ on_every_server! {
     }
 
     /// Read access to a key allows inspecting its lock. Write-only access allows no lock command on the key, because
-    /// every reply reveals something about the key's value.
+    /// the commands' key specs have the `access` flag, which requires read permission.
     fn a_key_that_may_only_be_read_may_be_looked_at(flavour) {
         let server = Server::start(flavour);
         for (rules, may_use) in [

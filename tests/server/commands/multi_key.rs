@@ -1,5 +1,5 @@
-//! `LOCK.MACQUIRE`, `LOCK.MRELEASE` and `LOCK.MRENEW`. A multi-key request gets all its locks under one token, or none.
-//! While it waits, it holds nothing and is not overtaken.
+//! `LOCK.MACQUIRE`, `LOCK.MRELEASE` and `LOCK.MRENEW`. `LOCK.MACQUIRE` gets all its locks under one token, or none.
+//! While it waits, it holds nothing, but has a place in the queue of each lock.
 
 use std::thread;
 use std::time::Instant;
@@ -211,7 +211,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// Arguments are validated before any key is read.
+    /// A malformed command gets an error about its arguments, even if one of its keys is held or has the wrong type.
     fn wrong_arguments_are_named_and_change_nothing(flavour) {
         let server = Server::start(flavour);
         for command in ["LOCK.ACQUIRE {x}held o 600000", "RPUSH {x}list v"] {

@@ -16,7 +16,7 @@ use testkit::{
     wait_until,
 };
 
-/// The latest deadline of a share, 2^53 - 1. Sorted-set scores represent integers exactly up to this value.
+/// The latest possible deadline of a share, 2^53 - 1. Sorted-set scores represent integers exactly up to this value.
 const LATEST: i64 = 9_007_199_254_740_991;
 
 /// Unusual owner names. Some resemble the members of a shared lock's sorted set. Others contain binary data or format
@@ -160,8 +160,8 @@ on_every_server! {
         assert!(share(&server, "a") > token, "it may have a share again");
     }
 
-    /// A holder that asks to wait for its own lock, and cannot re-enter it, gets `DEADLOCK` at once because it would
-    /// wait for itself. In a transaction, where it cannot block, it gets nil.
+    /// A request that would wait for a lock that its own owner holds gets `DEADLOCK` at once. In a transaction, `BLOCK`
+    /// cannot wait, so the request gets nil.
     fn a_client_that_holds_and_asks_to_wait_is_told_of_the_deadlock_at_once(flavour) {
         let server = Server::start(flavour);
         let mut client = server.raw();
@@ -357,7 +357,7 @@ on_every_server! {
         ] {
             let before = deadline_of(&server, "a");
             assert_eq!(server.call(again), token, "{again}");
-            // A retry restarts the lease, but never shortens it.
+            // The retry must not shorten the lease, or add a member to the sorted set.
             assert!(deadline_of(&server, "a") >= before, "{again}");
             let now = members(&server, "k");
             assert!(now.keys().eq(stored.keys()), "{again}");
@@ -626,8 +626,8 @@ on_every_server! {
         assert_eq!(server.info_number("lock", "lock_watchdogs"), 0);
     }
 
-    /// After invalid members or scores are added to a shared lock's sorted set, holders keep their shares, the server
-    /// does not crash, and the lock still expires.
+    /// Junk members and invalid tokens in a shared lock's sorted set do not crash the server. The holders keep their
+    /// shares, and the key keeps a TTL.
     fn a_set_that_was_tampered_with_harms_nobody(flavour) {
         let server = Server::start(flavour);
         let (soon, late) = (unix_millis() + 50_000, unix_millis() + 5_000_000);
@@ -712,8 +712,8 @@ on_every_server! {
         assert_eq!(server.call("TYPE k"), "string");
     }
 
-    /// A forged sorted set has many expired shares that all have the same token. Cleaning them up must take few
-    /// requests. If each removal scanned all shares with that token, the cleanup would take quadratic time.
+    /// Expired shares are removed in batches even if they all have the same token. A live share with that token must
+    /// survive the cleanup.
     fn shares_under_one_token_are_taken_out_in_one_go(flavour) {
         const OWNERS: i32 = 1_000;
         let server = Server::start(flavour);
@@ -722,7 +722,7 @@ on_every_server! {
         client.pipeline((0..OWNERS).map(|owner| {
             format!("ZADD k 1 o:{owner} -5 t:{owner} -5 r:1:x:{owner}")
         }));
-        // Expired shares are removed in batches, so that no single command takes long.
+        // Each refused release removes only some of the expired shares, so that no single command takes long.
         let mut requests = 0;
         wait_until("the set to have one share", || {
             requests += 1;
@@ -765,8 +765,8 @@ on_every_server! {
         }
     }
 
-    /// A multi-key command removes only a limited number of expired shares in total, so most of its locks keep theirs.
-    /// Later commands remove the rest.
+    /// A multi-key command removes expired shares from only a few of its locks, to bound its work. Later commands
+    /// remove the rest.
     fn a_command_for_many_locks_leaves_most_of_what_has_expired(flavour) {
         const LOCKS: usize = 20;
         let server = Server::start(flavour);
@@ -877,8 +877,8 @@ on_every_server! {
         assert_eq!(server.dbsize(), 0);
     }
 
-    /// Acquiring, renewing and releasing a permit takes about as long with 10,000 holders as with 100. A scan of all
-    /// holders would take a hundred times as long.
+    /// Acquiring, renewing and releasing a permit must not scan all holders. With a hundred times as many holders,
+    /// these commands must take less than ten times as long.
     fn a_permit_takes_about_as_long_beside_many_as_beside_few(flavour) {
         const FEW: i32 = 100;
         const MANY: i32 = 10_000;

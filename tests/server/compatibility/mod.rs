@@ -1,11 +1,11 @@
 //! Programs, configurations and data of earlier releases keep working.
 //!
 //! `released/` has a folder for each earlier release, recorded from a build of it on Redis 7.0. Add one with each
-//! release, and never change one:
+//! release, and never change an existing one. Each folder contains:
 //!
-//! - `surface.txt`: its commands, options, settings and fields, and some calls with the type of their reply.
+//! - `surface.txt`: the release's commands, options, settings and fields, and some calls with the type of their reply.
 //! - `dump.rdb` and `appendonlydir`: the same locks in both kinds of file, with leases of a hundred years.
-//! - `holds.json`: key, owner and token of each hold in them.
+//! - `holds.json`: key, owner and token of each hold in those files.
 
 mod names;
 mod node_commands;
@@ -20,7 +20,7 @@ use std::path::PathBuf;
 
 use testkit::{Flavour, Server, ServerBuilder, root};
 
-/// The ACL user for coordinators, as documented in 0.1.0.
+/// An ACL user for coordinators, with the commands that the example in the docs of 0.1.0 allows.
 const OLD_ACL: &str = "coordinator on >secret ~* +lock.qvote +lock.qsettle +lock.qunvote +lock.qextend \
                        +lock.qrelock +lock.qend +lock.info";
 
@@ -35,8 +35,8 @@ fn releases() -> Vec<PathBuf> {
     releases
 }
 
-/// Configures a server with the module of 0.1.0. It has an append-only file, so that it can vote as a quorum node right
-/// after it starts.
+/// Configures a server with the module of 0.1.0. It has an append-only file with `appendfsync always`, so that it can
+/// vote as a quorum node right after it starts.
 fn first_release(flavour: Flavour) -> ServerBuilder {
     let module = format!("\"{}\"", first_release_path());
     Server::build(flavour)

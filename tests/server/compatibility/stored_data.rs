@@ -10,8 +10,8 @@ use super::releases;
 
 const YEAR_MS: i64 = 365 * 24 * 60 * 60 * 1_000;
 
-/// Checks that `server` has loaded every hold in the `holds.json` of the folder `release`, then uses and unlocks each
-/// one.
+/// Checks that `server` has loaded every hold in the `holds.json` of the folder `release`, then renews and releases
+/// each one.
 fn check_holds(server: &Server, release: &Path) {
     let holds = fs::read(release.join("holds.json")).unwrap();
     let holds: Vec<(String, String, i64)> = serde_json::from_slice(&holds).unwrap();

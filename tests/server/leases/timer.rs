@@ -15,7 +15,7 @@ const OVER: Timer = Timer {
 /// deadline.
 fn expire(server: &Server) {
     let mut client = server.raw();
-    // Pipeline both requests, so that the second finds the lock held even on a slow machine.
+    // Pipeline both requests, so that no round trip delays the second past the end of the 100 ms lease.
     let [held, granted] =
         &client.pipeline(["LOCK.ACQUIRE k a 100", "LOCK.ACQUIRE k b 100000 BLOCK 0"])[..]
     else {

@@ -7,8 +7,8 @@ use testkit::{Raw, Reply, Server, Words, on_every_server, unix_millis, wait_unti
 /// pause of up to two thirds.
 const TTL: i64 = 1_000;
 
-/// The tolerated difference, in milliseconds, between the wall clock (used for leases) and the monotonic clock (used by
-/// the watchdog).
+/// The tolerated drift, in milliseconds, between the wall clock (used for leases) and the monotonic clock (used to
+/// schedule renewals).
 const CLOCKS_APART: i64 = 50;
 
 /// The number of active `WATCHDOG` registrations (watches), from `INFO lock`.
@@ -824,9 +824,11 @@ on_every_server! {
         }
     }
 
-    /// The watchdog does not renew while writes are paused or refused, and resumes if the interruption is short. During
-    /// `CLIENT PAUSE`, a renewal would abort the server. A primary that refuses writes for lack of replicas must not
-    /// renew either: a failover may have replaced it, and the lease may have expired on the new primary.
+    /// The watchdog does not renew while writes are paused or refused, and resumes if the interruption is short.
+    ///
+    /// During `CLIENT PAUSE`, replicating a renewal would abort the server. A primary that refuses writes for lack of
+    /// replicas must not renew either, because a failover may have replaced it, and the lease may have expired on the
+    /// new primary.
     fn nothing_is_renewed_while_the_server_writes_nothing(flavour) {
         const LONGER: i64 = 3_000;
         for (halt, go_on) in HALTS {
