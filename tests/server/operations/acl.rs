@@ -77,7 +77,8 @@ fn is_refused(flavour: Flavour, reply: &Reply) -> bool {
         || matches!(reply, Reply::Error(text) if text.contains("can't run under LOCK.GUARD"))
 }
 
-/// Runs `command` in a script. The script returns an error as a string, so a string reply is converted to an error.
+/// Runs `command` in a script. The script returns errors as strings, so this function turns any bulk string reply into
+/// `Reply::Error`.
 fn in_script(client: &mut Raw, command: &Words) -> Reply {
     match client.call(scripted("pcall", command)) {
         Reply::Bulk(text) => Reply::Error(String::from_utf8_lossy(&text).into_owned()),
@@ -215,7 +216,7 @@ fn mode(path: &Path) -> u32 {
     fs::metadata(path).unwrap().permissions().mode() & 0o777
 }
 
-/// What `MONITOR` has shown a client so far.
+/// Reads the output of `MONITOR` that has accumulated on the connection `monitor`.
 fn monitored(server: &Server, monitor: &mut Raw) -> String {
     server.call(("ECHO", "the-end"));
     let mut shown: Vec<String> = Vec::new();

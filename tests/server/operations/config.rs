@@ -153,7 +153,7 @@ fn upgrade(
 
 on_every_server! {
     /// After `CONFIG REWRITE`, the file has exactly one `loadmodule` line and the server restarts with its settings.
-    /// Sentinel sends `CONFIG REWRITE` to the servers that it reconfigures.
+    /// This matters even if the operator never runs that command, because Sentinel sends it during a failover.
     fn a_rewritten_configuration_loads_the_module_once(flavour) needs(own_config) {
         let mut server = Server::build(flavour)
             .without_coordinator()

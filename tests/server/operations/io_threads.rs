@@ -4,8 +4,9 @@ use std::thread;
 
 use testkit::{Flavour, Server, on_every_server, wait_until};
 
-/// Starts a server whose I/O threads extract the keys of commands, if it supports that. Redis 8.4 and later do this
-/// even in standalone mode. Other servers are started in cluster mode, where the keys are needed to find the slot.
+/// Starts a server with I/O threads, configured so that newer versions extract a command's keys on those threads. Redis
+/// 8.4 and later do so in standalone mode. Other servers are started in cluster mode, where they need the keys to find
+/// the command's slot.
 pub(crate) fn with_io_threads(flavour: Flavour) -> Server {
     let mut builder = Server::build(flavour).config("io-threads", "4");
     if !flavour.is_redis() {
@@ -25,9 +26,9 @@ pub(crate) fn with_io_threads(flavour: Flavour) -> Server {
 }
 
 on_every_server! {
-    /// Guards and multi-key commands do not crash a server with I/O threads. If they had the flag `getkeys-api`, the
-    /// server would call the module on an I/O thread to get their keys. That is not thread-safe, and crashes the server
-    /// within seconds.
+    /// `LOCK.GUARD` and multi-key commands do not crash a server with I/O threads. If these commands had the flag
+    /// `getkeys-api`, newer servers would call the module on an I/O thread to get the keys. That is not thread-safe,
+    /// and crashes the server within seconds.
     fn commands_with_several_keys_leave_a_server_with_io_threads_alive(flavour) {
         let server = with_io_threads(flavour);
         let token = server.call("LOCK.ACQUIRE {l} o 600000").as_int();

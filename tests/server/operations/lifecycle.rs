@@ -144,7 +144,7 @@ on_every_server! {
         use_up(&server, token);
     }
 
-    /// Existing ACL rules must keep working after an upgrade, without being edited.
+    /// A user keeps its permissions when the module is unloaded and loaded again, as in an upgrade.
     fn permissions_outlive_the_module(flavour) {
         let server = Server::start(flavour);
         let allowed = if flavour.has_lock_category() {

@@ -197,8 +197,8 @@ on_every_server! {
         assert_eq!(listener.read().items()[1..], ["mine:1", "1"].map(Reply::bulk));
     }
 
-    /// A waiter that has lost access to the key gets `NOPERM`, and the lock goes to the next waiter. Permissions are
-    /// checked again at the grant, as for `BLPOP`.
+    /// Key permissions are checked again when a waiter's turn comes. A waiter that has lost access to the key gets
+    /// `NOPERM`, and the lock goes to the next waiter.
     fn a_client_that_may_not_use_a_lock_any_more_is_not_granted_it(flavour) {
         let server = Server::start(flavour);
         for change in ["resetkeys ~other:*", "resetkeys"] {

@@ -146,7 +146,7 @@ const COUNTED: [(&str, &str); 73] = [
     ("LOCK.NODE END v o", "releases 1"),
 ];
 
-/// The numeric settings, each as name, default, minimum and maximum.
+/// The numeric settings, each as name, default, minimum and maximum. Deprecated names are left out.
 const SETTINGS: [(&str, i64, i64, i64); 22] = [
     ("lock.max-ttl", 0, 0, 9_007_199_254_740_991),
     ("lock.max-keys", 10_000_000, 1, 10_000_000),
@@ -296,8 +296,8 @@ const SHAPES: [(&str, &str); 71] = [
     ("LOCK.WATCHED COUNT", "-ERR"),
 ];
 
-/// Each case has a request of `w` that waits for `k` (held by `o`), the commands that end the wait, and the reply's
-/// shape.
+/// Ways to end a wait. Each case has a request that blocks on the lock `k`, the commands that end the wait, and the
+/// shape of the waiter's reply.
 const SHAPES_OF_WAITS: [(&str, &[&str], &str); 6] = [
     (
         "LOCK.ACQUIRE k w 100000 BLOCK 0",
@@ -521,8 +521,8 @@ fn warnings(server: &Server) -> usize {
         .count()
 }
 
-/// Describes a reply's structure: `#` for an integer, `$` for a long string, `[]` for an array, `{}` for a map, `-CODE`
-/// for an error, and `nil` for a null. Short strings appear literally.
+/// Describes a reply's structure: `#` for an integer, `$` for a long bulk string, `+TEXT` for a simple string, `[]` for
+/// an array, `{}` for a map, `-CODE` for an error, and `nil` for a null. Short bulk strings appear literally.
 fn shape(reply: &Reply) -> String {
     let all = |items: &[Reply]| items.iter().map(shape).collect::<Vec<_>>().join(" ");
     match reply {
@@ -628,9 +628,9 @@ on_every_server! {
         assert_eq!(seen, expected);
     }
 
-    /// Many locks expire, each with a waiter. Every expiry must emit `lock.expired` and be counted. That must also hold
-    /// when Redis 8 deletes the key in the very millisecond of its deadline. `hz 500` runs active expiry often enough
-    /// for this to happen to many of the keys.
+    /// Many locks expire, each with a waiter. Every expiry must emit `lock.expired` and be counted, even if the server
+    /// deletes the key exactly at its deadline, as Redis 8 can. `hz 500` makes that case likely, by running active
+    /// expiry more often.
     fn every_lease_that_expires_with_waiters_is_told_and_counted(flavour) {
         const COUNT: i64 = 100;
         let server = Server::build(flavour).config("hz", "500").start();
@@ -778,8 +778,8 @@ on_every_server! {
         }
         let is_seen = |field: &str| ledger.changed.contains(field) || is_timed(field);
         let unseen: Vec<&str> = FIELDS.into_iter().filter(|field| !is_seen(field)).collect();
-        // No step above changes these fields. They need an eviction, a recent start or promotion, or a memory shortage,
-        // so other tests cover them.
+        // No step above changes these fields. They need conditions such as an eviction or a failover, which other tests
+        // set up.
         assert_eq!(unseen, ["evicted_locks", "quiet_ms", "quiet_reason", "quorum_votes_in_ms", "request_window_ms"]);
     }
 
@@ -839,7 +839,7 @@ on_every_server! {
             let range = wait.start() * 99 / 100..=wait.end() * 101 / 100 + 1;
             assert!(range.contains(&found), "{name}: {found}, of {waits:?}");
         }
-        // Immediate grants and timeouts do not count towards the percentiles.
+        // The percentiles include neither a grant without a wait, nor a wait that timed out.
         let before = names.map(figure);
         server.call("LOCK.ACQUIRE free o 100000 BLOCK 0");
         server.call("LOCK.ACQUIRE k x 100000 BLOCK 1");
@@ -993,8 +993,8 @@ on_every_server! {
         }
     }
 
-    /// Evicted locks are counted in `INFO lock` and logged, except on Redis 7.0, which does not tell modules what it
-    /// evicts.
+    /// Evicted locks are counted in `INFO lock` and logged. This needs Redis 7.2 or later, where a module can inspect a
+    /// key before it is evicted.
     fn locks_that_are_evicted_are_counted_and_logged(flavour) {
         let server = Server::build(flavour).config("maxmemory-policy", "volatile-ttl").start();
         server.call("SET other v PX 1000000");
