@@ -35,7 +35,7 @@ impl Connection {
         self.port
     }
 
-    /// Sends a request. It is small and the only one in flight, so the write cannot block.
+    /// Sends encoded commands. Clients have only a few short ones in flight, so the send buffer does not fill up.
     pub(super) fn send(&mut self, request: &[u8]) -> io::Result<()> {
         self.stream.write_all(request)
     }

@@ -24,8 +24,8 @@ pub(super) fn check(history: &History) -> Vec<Violation> {
     violations
 }
 
-/// Checks that the counter value returned to `op` is possible. The bounds come from counting increments in two ways:
-/// since the start of the run, and since the last earlier value that a failover cannot have lost.
+/// Checks that the counter value returned to `op` is within the bounds. An earlier value that no failover can have lost
+/// (`base`) narrows them: the counter cannot fall below it, and can exceed it only through later increments.
 fn check_value(history: &History, ops: &[&Op], op: &Op) -> Option<Violation> {
     let seen = value(op)?;
     let is_settled = |other: &Op| other.returned < op.sent && !history.may_have_lost(other);

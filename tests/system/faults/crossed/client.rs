@@ -67,10 +67,9 @@ impl<'a> Client<'a> {
                 seat.steps_aside
             });
             while self.pause() && self.seat(|seat| seat.steps_aside) {}
-            // Choose the identity for the next acquire. After a clean release, some clients keep their owner name on
-            // purpose: if a failover loses that release, they meet their own stale lock on the new primary. The first
-            // arm keeps the request id too, so the next acquire looks like a retry. The second arm keeps only the
-            // owner, so the next acquire looks like a re-entry.
+            // After a clean release, some clients keep their owner name, so that they meet their own stale lock if a
+            // failover loses the release. In the first arm the request id is kept too, and the next acquire looks like
+            // a retry. In the second arm it looks like a re-entry.
             match self.lane.style {
                 Style::Plain | Style::Shared | Style::Permits if is_released && steps_aside => {
                     continue;
@@ -156,9 +155,8 @@ impl<'a> Client<'a> {
             if succeeded(self.requests.release(held.token))? {
                 held.count -= 1;
             } else if held.watched.is_some() || !self.pause() {
-                // The server refused the release. Normally the loop retries it, but not once the run has ended. A
-                // `WATCHDOG` holder does not retry either: returning closes its connection, which stops the renewals
-                // and lets the lease expire.
+                // The release failed. A `WATCHDOG` holder gives up instead of retrying: dropping `held` closes its
+                // connection, which stops the renewals and lets the lease expire.
                 return Err(Lost);
             }
         }
@@ -184,8 +182,8 @@ impl<'a> Client<'a> {
         Ok(())
     }
 
-    /// Returns `Lost` in the cases where the documentation tells a holder to stop: its lease has ended, or its
-    /// `WATCHDOG` connection has closed.
+    /// Returns `Lost` if the hold's `WATCHDOG` connection has failed or, without such a connection, its lease has
+    /// ended.
     fn check_lease(&self, held: &mut Held) -> Result<(), Lost> {
         let is_held = match &mut held.watched {
             Some(connection) => succeeded(self.requests.ping(connection))?,
@@ -207,7 +205,7 @@ impl<'a> Client<'a> {
     }
 }
 
-/// True if a holder's request succeeded, false if it was refused without effect, and `Lost` otherwise.
+/// Whether a holder's request succeeded. Fails with `Lost` if there was no reply, or the lock was not held.
 fn succeeded(outcome: Outcome) -> Result<bool, Lost> {
     match outcome {
         Outcome::Answer(1) | Outcome::Granted(_) | Outcome::Value(_) => Ok(true),

@@ -144,8 +144,8 @@ impl Clustered {
         eventually(&command, || node.call(&command) == "OK");
     }
 
-    /// Migrates the slot key by key. Clients run before any key has moved, and again while each lock and its counter
-    /// are on different nodes.
+    /// Migrates the slot key by key. Pauses twice to let clients work: before the first `MIGRATE`, and after moving
+    /// either the lock or the counter of each `Lane`.
     fn migrate(&self, source: &Server, target: &Server, stage: &Stage, random: &mut Random) {
         let slot = self.slot;
         let move_key = |key: &str| {
@@ -219,7 +219,7 @@ impl Clustered {
         stage.send_all_to(self.port());
     }
 
-    /// Attaches `replica` to the new primary if it still follows the old one, as `docs/runbooks.md` advises.
+    /// Attaches `replica` to the new primary if necessary. After a failover, a replica can keep following the old one.
     fn gather(&self, replica: &Server) {
         let primary = self.shard.primary();
         if replica.info_number("replication", "master_port") != u64::from(primary.port()) {

@@ -6,8 +6,8 @@ use crate::faults::history::Mode;
 /// The servers' `lock.max-ttl`, in milliseconds. Renewals without `WATCHDOG` request this ttl.
 pub(super) const MAX_TTL: u64 = 4_000;
 
-/// The ttl of acquires, in milliseconds. A lock granted to a queued request has a lease of up to [`MAX_TTL`] until the
-/// client's retry resets it to this ttl. The two values differ so that the checker notices if that reset is missing.
+/// The ttl of acquires, in milliseconds. A `QUEUE` waiter can get a provisional lease of [`MAX_TTL`], which its retry
+/// shortens to this ttl. The two values differ so that the checker notices if the lease is not shortened.
 pub(super) const TTL: u64 = 3_500;
 
 pub(super) const CLIENTS_PER_LANE: usize = 3;

@@ -150,9 +150,9 @@ impl Replicated {
             self.shard.restart_primary(stage, random);
         }
         self.wait_until_writable();
-        // The test can detect a second holder only while the old leases are running. The lost grants date from about
-        // `began`. The new primary also has stale locks whose release was lost, which date from about `replicated`.
-        // Unless the new primary was restarted, require that these older leases are still running too.
+        // The test can detect a second holder only while the old leases are running. Those of the lost grants started
+        // at about `began`. Without a restart, the attempt must also cover the locks whose release was lost. Their
+        // leases are older, and started at about `replicated`.
         let is_in_time = stage.leases_still_run(if restarts { began } else { replicated });
         self.shard.0.push(crashed.start());
         self.rejoin();
@@ -161,8 +161,8 @@ impl Replicated {
         is_in_time
     }
 
-    /// Partitions the primary and one replica from the other replica, which is promoted. Returns whether the new
-    /// primary accepted writes before the leases granted by the old one ended.
+    /// Partitions the primary and one replica from the other replica, which is promoted. Returns false if the attempt
+    /// should be repeated, because old leases may have expired before the new primary accepted writes.
     fn partition(&mut self, stage: &Stage) -> bool {
         let replicated = self.shard.replicate(stage);
         let (old, new) = (self.shard.primary(), self.shard.successor());

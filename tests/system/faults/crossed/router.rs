@@ -1,4 +1,4 @@
-//! A client's connections: follows redirects, and reconnects.
+//! Routes a client's requests to the servers, following cluster redirects and reconnecting as needed.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;

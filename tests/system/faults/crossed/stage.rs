@@ -34,8 +34,8 @@ pub(super) enum Phase {
     /// Each client releases its lock after a few requests, so the locks keep changing hands.
     #[default]
     Churn,
-    /// A client that acquires a lock is *pinned*: it keeps the lock until the test unpins it. The exclusive client of a
-    /// shared lock is never pinned.
+    /// A client that acquires a lock is *pinned*: it tries to keep the lock until the test unpins it. The exclusive
+    /// client of a shared lock is never pinned.
     Pin,
     /// The topology is changing. Clients that are keeping a lock behave as their [`Upkeep`] specifies.
     Change,
@@ -183,8 +183,8 @@ impl Stage {
         self.clock.now()
     }
 
-    /// Whether less than three quarters of `MAX_TTL` has passed since `began`, so that leases which started then have
-    /// not expired. The checker can detect a wrong grant only while the previous holder's lease is still running.
+    /// Whether leases that started at `began` are still running, with a safety margin. The checker can detect a second
+    /// holder only during the lease of the first.
     pub(super) fn leases_still_run(&self, began: u64) -> bool {
         self.clock.now() < began + MAX_TTL * MS * 3 / 4
     }
@@ -213,7 +213,7 @@ impl Stage {
         });
     }
 
-    /// Waits until every client has run at least one more full iteration of its request loop.
+    /// Gives the clients time to act, by waiting until each has called `Client::pause` twice more.
     pub(super) fn let_clients_work(&self) {
         let before = self.state().seats;
         self.wait_for_lanes("requests", |lane, seats| {
