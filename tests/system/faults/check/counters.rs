@@ -25,7 +25,7 @@ pub(super) fn check(history: &History) -> Vec<Violation> {
 }
 
 /// Checks that the counter value returned to `op` is within the bounds. An earlier value that no failover can have lost
-/// (`base`) narrows them: the counter cannot fall below it, and can exceed it only through later increments.
+/// (`base`) narrows them: the counter cannot fall below it, and only concurrent or later increments add to it.
 fn check_value(history: &History, ops: &[&Op], op: &Op) -> Option<Violation> {
     let seen = value(op)?;
     let is_settled = |other: &Op| other.returned < op.sent && !history.may_have_lost(other);

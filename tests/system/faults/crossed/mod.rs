@@ -4,8 +4,8 @@
 //! the [`stage`] waits until every lane has a holder, so every run covers every combination. The seed determines the
 //! order of the changes, how each request waits, and what holders do.
 //!
-//! The test respects the assumptions in `docs/guarantees.md`. For example, no slot migrates during the pause in grants
-//! after a failover (the quiet time). A client that is cut off counts as a holder until its lease ends.
+//! No slot migrates during the pause in grants after a failover (the quiet time), since `docs/guarantees.md` excludes
+//! that case. A client that is cut off counts as a holder until its lease ends.
 //!
 //! `REDIS_LOCK_ROUNDS` sets how often all changes are repeated. `make crossed` is a long run.
 
