@@ -8,7 +8,7 @@
 //! - `conf`: configuration lines, with which every server must start.
 //! - `sh`: commands that [`check_shell`] recognises.
 //! - `bash`: allowed only on the pages that `tests/runbooks` executes. See [`RUNBOOKS`].
-//! - `sql`: table definitions, and writes that must reject a lower token.
+//! - `sql`: statements that run in `sqlite3`. A write with a `:token` must reject a stale token.
 //! - `syntax`: must match `LOCK.HELP`.
 //! - `mermaid`: the lock commands and options in a diagram must exist.
 //! - `tree`: the files and folders must exist.
@@ -252,7 +252,8 @@ fn show_lines(
 struct Names(HashMap<String, String>);
 
 impl Names {
-    /// Splits `line` at its first `<name>` placeholder into the text before it, the name, and the text after it.
+    /// If the first `<` in `line` starts a `<name>` placeholder, returns the text before the placeholder, the name, and
+    /// the text after it.
     fn first_in(line: &str) -> Option<(&str, &str, &str)> {
         let (before, rest) = line.split_once('<')?;
         let (name, after) = rest.split_once('>')?;
@@ -301,7 +302,7 @@ impl Names {
 enum Line<'a> {
     /// `> COMMAND`, or `alice> COMMAND` for one of several clients.
     Command(&'a str, &'a str),
-    /// `alice: REPLY`: a delayed reply to a blocked client, or a message to a subscriber.
+    /// `alice: REPLY`: something that the client receives later, such as the reply to a blocking command.
     Late(&'a str, &'a str),
     /// One line of an expected reply.
     Reply(&'a str),
@@ -386,7 +387,7 @@ impl<'a> Scene<'a> {
 
 /// Replays an example `redis-cli` session on a new server, or on a quorum of three, and compares every reply.
 ///
-/// - `> COMMAND` is sent. The lines up to the next command are the reply, as `redis-cli --no-raw` shows it. With
+/// - `> COMMAND` is sent. The lines below it give the expected reply, as `redis-cli --no-raw` shows it. With
 ///   several clients, each has a name: `alice> COMMAND`.
 /// - `(waits)` instead of a reply means that the client blocks. Its reply appears later, as `alice: REPLY`.
 /// - `alice: (hung up)` means that the server closes the connection. As the reply to a command, `(hung up)` means that
@@ -500,8 +501,10 @@ fn name_of(command: &str) -> &str {
     command.split(' ').next().unwrap()
 }
 
-/// Checks one line of a `sh` block. Runs `make run` and `redis-lock-top` against a server. For other known commands,
-/// checks only that the targets, subcommands or files that they name exist. An unknown command is an error.
+/// Checks one line of a `sh` block. An unknown command is an error.
+///
+/// `redis-lock-top` and the script behind `make run` are run against a server. Other commands get at most a shallow
+/// check, for example that a `make` target exists.
 fn check_shell(line: &str, flavour: Flavour) -> Result<(), String> {
     let exists = |is_there: bool, what: &str| {
         is_there
@@ -543,7 +546,7 @@ fn check_shell(line: &str, flavour: Flavour) -> Result<(), String> {
             exists(root().join(file).is_file(), filter)
         }
         // These commands are not run here. Check only that the files they name under `clients/` and `packaging/` exist,
-        // and that package names have the current version.
+        // and that paths under `dist/` contain the current version.
         [
             "apk" | "docker" | "helm" | "mvn" | "redis-cli" | "redis_exporter" | "sudo",
             ..,
@@ -609,7 +612,7 @@ on_every_server! {
         }
     }
 
-    /// The command reference matches each command's syntax, summary, complexity and ACL categories on the server.
+    /// The documented syntax, summary, complexity and ACL categories of the commands match what the server reports.
     fn the_reference_is_complete(flavour) {
         let server = Server::start(flavour);
         let help = help(&server);
@@ -748,7 +751,7 @@ fn every_block_is_checked() {
     }
 }
 
-/// All files under `folder`, except build output and downloads.
+/// Lists the files under `folder` recursively, skipping `.git` and the usual folders for build output and downloads.
 fn files_in(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(root().join(folder)).unwrap();
     let paths = entries.map(|entry| folder.join(entry.unwrap().file_name()));

@@ -85,11 +85,11 @@ fn errors_with_a_replica(flavour: Flavour) -> Vec<Reply> {
         primary.call("LOCK.QUIET END");
         matches!(primary.call("LOCK.ACQUIRE k alice 600000"), Reply::Int(_))
     });
-    // The `DEBUG SLEEP` below stalls the primary, which could have been replaced in that time. So the module then
-    // refuses renewals until the replica sends a new acknowledgement. Suspend the replica so that it cannot send one.
+    // Suspend the replica, so that it sends no acknowledgement during or after the stall below.
     let _frozen = replica.pause();
-    // Pipeline the renewal, so that it runs right after the sleep and gets the module's error. If it came later, the
-    // server would have noticed the silent replica, and would reply with its own `NOREPLICAS` error.
+    // `DEBUG SLEEP` stalls the primary. The module refuses a renewal right after a stall, since a failover may have
+    // happened meanwhile. Pipeline the renewal, so that it runs before the module's next heartbeat, and before the
+    // server notices the silent replica and replies with its own `NOREPLICAS` error.
     let mut replies = primary
         .raw()
         .pipeline(["DEBUG SLEEP 3", "LOCK.RENEW k alice 600000"]);

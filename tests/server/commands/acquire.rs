@@ -10,7 +10,7 @@ use testkit::{
     Reply, Server, latest_server_micros, on_every_server, unix_micros, unix_millis, wait_until,
 };
 
-/// The stored value of an exclusive lock.
+/// The expected reply to `GET` for an exclusive lock that stores no `REQID`.
 fn record(token: i64, holds: u32, owner: &str) -> Reply {
     Reply::bulk(format!("lk1:{token}:{holds}:{owner}"))
 }

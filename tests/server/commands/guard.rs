@@ -611,7 +611,7 @@ on_every_server! {
                 let direct = client.call(command);
                 assert_eq!(direct.error_code(), None, "{command}: {direct:?}");
                 let guarded = client.call(guard("lock", token, command));
-                // These replies vary between calls (random order, the lock's age), so compare only their types.
+                // These replies may vary between calls (random order, the lock's age), so compare only their types.
                 if command.starts_with("HRANDFIELD") || command.starts_with("LOCK.INFO") {
                     assert_eq!(kind(&guarded), kind(&direct), "{command}");
                 } else {
@@ -819,7 +819,7 @@ on_every_server! {
         assert_eq!(items[3], 1);
         assert_eq!(items[4], not_held());
         assert_eq!(server.call("GET {lock}k"), "v");
-        // A wrong arity is rejected when the command is queued.
+        // A `LOCK.GUARD` without a command is rejected instead of queued, which aborts the transaction.
         client.call("MULTI");
         assert_eq!(client.call("LOCK.GUARD lock 5").error_code(), Some("ERR"));
         assert_eq!(client.call("EXEC").error_code(), Some("EXECABORT"));
@@ -1222,7 +1222,7 @@ on_every_server! {
         assert!(all.len() > WRITES.len());
         server.call(guard("lock", token, "FLUSHDB"));
         assert_eq!(effects(&witness.saw().0), ["flushdb".to_owned()].map(|name| {
-            // The server replicates the command's name in the case that the client used.
+            // The command is replicated as the client spelled it, here in upper case.
             name.to_uppercase()
         }));
         for command in server.aof_commands() {
