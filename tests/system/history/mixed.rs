@@ -86,7 +86,7 @@ struct Run<'a> {
     history: History,
     /// For each time mark (see `Run::mark`), the instant at which its reply arrived.
     marked: Vec<Instant>,
-    /// For each client id, the index in `history.ops` of its last request.
+    /// Maps the id of each `Client` to the index of its last request in `history.ops`.
     last_of: HashMap<i64, usize>,
     /// The tokens that `clients` have received in replies. Those received by `visitors` are not included.
     told: HashSet<i64>,
@@ -366,8 +366,8 @@ impl<'a> Run<'a> {
         self.note_stay(&pending);
     }
 
-    /// Records until when a blocking acquire had certainly not timed out, which the checker needs to verify the queue
-    /// order. Sets `Op::stayed` to the last time mark (see `Run::mark`) before the earliest possible timeout.
+    /// Sets `Op::stayed` to the latest time mark (see `Run::mark`) at which a blocking acquire cannot yet have timed
+    /// out. The checker needs it to verify the queue order.
     fn note_stay(&mut self, pending: &Pending) {
         let op = &mut self.history.ops[pending.op];
         let Kind::Acquire {
@@ -500,7 +500,7 @@ impl<'a> Run<'a> {
     /// Sends an acquire for `keys` from client `index`, with a random `BLOCK` timeout or without `BLOCK`.
     fn acquire(&mut self, index: usize, keys: &[usize], mode: Mode, ttl: i64) {
         let block = match self.random.below(10) {
-            // `LIMIT` requests must not wait forever, since deadlock detection does not cover them.
+            // `LIMIT` requests must not wait forever, since deadlock detection ignores waits for a permit.
             0..6 if !matches!(mode, Mode::Limit(_)) => Some(0),
             0..8 => Some(self.random.brief()),
             _ => None,
@@ -541,9 +541,9 @@ impl<'a> Run<'a> {
             && self.by_hand
             && self.random.chance(50)
         {
-            // Delete the lock, and use a dummy renewal to make the module grant it to the first waiter at once. If that
-            // waiter is the client that is unblocked or killed below, its grant is never delivered, and the module must
-            // undo it.
+            // Delete the lock, then send a dummy renewal, which makes the module offer the free lock to its waiters at
+            // once. If the lock goes to the client that is unblocked or killed below, the reply may be lost. The module
+            // must then undo the grant.
             let keys = self.history.ops[op].keys.clone();
             for (kind, owner) in [(Kind::Delete, ""), (Kind::Renew { ttl: 1 }, "nobody")] {
                 let op = self.note(0, owner, &keys[..1], kind);
@@ -596,8 +596,9 @@ impl<'a> Run<'a> {
         client.raw
     }
 
-    /// Releases the locks of owners that have disconnected. Sometimes also releases those of a *twin*, an owner name
-    /// that two clients use and keep across reconnects. Returns whether it sent any release.
+    /// Sends a release for each lock held under an owner name that no client uses any more. Sometimes does the same for
+    /// the owner names that two clients share (see `TWINS`), since those outlive a disconnect. Returns whether it sent
+    /// any release.
     fn release_for_the_dead(&mut self) -> bool {
         let grants = self.look().rooms;
         let mut requests = Vec::new();

@@ -58,7 +58,7 @@ pub(super) enum Rule {
     Queue,
     /// A waiter could be granted the lock, but was not woken.
     Asleep,
-    /// A `QUEUE` request was granted after its place in the queue had expired for lack of retries.
+    /// A request with a `REQID` was granted when it should no longer have been in the queue.
     Abandoned,
     /// A request never got a reply.
     Open,
@@ -66,7 +66,7 @@ pub(super) enum Rule {
     LeftBehind,
 }
 
-/// A broken rule, with the index of the event at which it was found.
+/// A broken rule. `at` is the index of the event on which the failure report is centred.
 #[derive(Clone, Debug)]
 pub(super) struct Violation {
     pub(super) rule: Rule,
@@ -87,11 +87,11 @@ pub(super) struct Counts {
     pub(super) several: usize,
     /// An estimate of how many grants followed the expiry of the previous holder's lease.
     pub(super) expired: usize,
-    /// Grants without a `REQID` whose reply did not reach the client.
+    /// Grants without a `REQID` for which the reply to the acquire, or to a re-entry, was lost.
     pub(super) untold: usize,
     /// How often the checker compared the arrival order of a granted request with that of another waiter.
     pub(super) compared: usize,
-    /// Blocking acquires that the checker did not match to a grant.
+    /// An estimate of how many blocking acquires ended without a grant.
     pub(super) left: usize,
     /// Those grants in `waited` that went to requests with a `REQID`, most of which use `QUEUE`.
     pub(super) kept: usize,
@@ -170,17 +170,17 @@ struct Grant {
     unit: usize,
     at: usize,
     is_shared: bool,
-    /// For each lock, the current hold count and the total number of holds ever added.
+    /// For each lock, the hold count that was last written, and the total number of holds ever added.
     holds: BTreeMap<usize, (usize, usize)>,
     /// Whether the locks were written in different transactions.
     is_split: bool,
-    /// The request that got the grant. The others in `told` and `untold` are re-entries or retries.
+    /// The request that is taken to have created the grant, as opposed to a re-entry or a retry.
     first: usize,
     told: Vec<usize>,
     /// The requests that are assumed to have got this grant without receiving the reply.
     untold: Vec<usize>,
-    /// All requests that may belong in `untold`. Filled only if several requests lost their replies and the history
-    /// does not show which of them got this grant. `untold` is then a guess, which checks must not rely on.
+    /// The candidates for `untold`, if the history does not show which of several requests got this grant. Unless this
+    /// list is empty, `untold` is a guess.
     maybe: Vec<usize>,
 }
 
@@ -198,8 +198,8 @@ struct Hold {
 /// The request that the server is executing, and its effects so far.
 struct Running {
     op: usize,
-    /// The locks that the request changed. The value is true if the change could also have another cause, such as
-    /// expiry.
+    /// The locks that the request released, renewed or deleted. The value is true if the change could also have another
+    /// cause, such as expiry.
     did: BTreeMap<usize, bool>,
 }
 
@@ -218,10 +218,10 @@ struct Checker<'h> {
     copies: BTreeMap<usize, Vec<(usize, usize)>>,
     /// For each request id, its acquire attempts, except for retries that only fetched the token of an earlier grant.
     questions: BTreeMap<usize, Vec<Question>>,
-    /// For each acquire attempt that put a request in a queue, the index of the event until which the request
-    /// definitely stayed queued.
+    /// The periods in which requests with a `REQID` were definitely queued. Maps the acquire attempt that starts a
+    /// period to the index of the event that ends it.
     stays: BTreeMap<usize, usize>,
-    /// For each request id, the index of the event at which its lock was released or it left the queue with `QUEUE 0`.
+    /// For each request id that is known to have ended by a release or `QUEUE 0`, the index of that event.
     over: BTreeMap<usize, usize>,
     /// For each release with a `TOKEN` or `REQID`, the index of the event at which it ended a hold.
     ended: BTreeMap<Named, usize>,
@@ -350,7 +350,8 @@ impl<'h> Checker<'h> {
         Ok(())
     }
 
-    /// Matches each grant to the requests that got it.
+    /// Matches grants to the requests that got them. For grants with a `REQID`, `find_places` sets `Grant::first`
+    /// later.
     fn find_who_was_granted(&mut self) -> Checked {
         for (index, op) in self.ops().iter().enumerate() {
             let Outcome::Granted(token) = op.outcome else {
@@ -522,8 +523,8 @@ impl<'h> Checker<'h> {
                     (end.unwrap_or(usize::MAX), *began)
                 });
                 let Some(found) = found else {
-                    // No request explains this hold, which is a violation. If the owner had requested these locks
-                    // together with others, report it as a partly granted request.
+                    // No request explains this hold, which is a violation. Report it as a partial grant if it could
+                    // belong to a request for more locks whose reply was lost.
                     let wanted_more = ops.iter().enumerate().any(|(op, wanted)| {
                         wanted.owner == grant.owner
                             && wanted.mode().is_some()
@@ -765,9 +766,8 @@ impl<'h> Checker<'h> {
                 && is_meant
                 && op.is_about(hold.token);
             let by_hand = op.kind == Kind::Delete;
-            // Whether `op` can still explain the end of this hold. A release ends at most one hold per lock. So a
-            // release that is already matched to an earlier hold counts only if the earlier hold may have ended for
-            // another reason, such as expiry.
+            // A release ends at most one hold per lock. If `op` is already matched to an earlier hold, it can explain
+            // this one only if the earlier hold may have ended for another reason, such as expiry.
             let is_new = by_hand || running.did.get(&key).is_none_or(|excused| *excused);
             if op.keys.contains(&key) && is_new && (by_owner || by_hand) {
                 running.did.insert(key, is_excused);
@@ -879,7 +879,7 @@ impl<'h> Checker<'h> {
         Ok(())
     }
 
-    /// Checks a change of the hold count, caused by a re-entry or by a release that leaves the lock held.
+    /// Checks a write that changes the hold count of an existing grant, such as a re-entry.
     fn more_or_less(
         &self,
         at: usize,

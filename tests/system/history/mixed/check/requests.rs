@@ -1,7 +1,7 @@
 //! Checks for retried requests: their position in the queue, and that duplicates have no extra effect.
 //!
-//! A `QUEUE` request keeps the place of its first attempt as long as each retry arrives within `keep` of the previous
-//! one. Times are known only within bounds, so:
+//! A request with `QUEUE keep` retains its place in the queue as long as it is retried at least every `keep`
+//! milliseconds. Times are known only within bounds, so:
 //!
 //! - The place **definitely exists** from a "queued" reply until the earliest possible end of `keep`, unless the
 //!   request is granted or withdrawn first. Meanwhile, no later request may be granted the lock.
@@ -29,7 +29,7 @@ pub(super) struct Question {
     began: usize,
     /// The index of the event until which the request is definitely queued because of this attempt.
     stays: usize,
-    /// The index of the first event at which this attempt's `QUEUE` time has definitely run out.
+    /// The index of the event from which this attempt definitely no longer keeps the request queued.
     gone: usize,
 }
 
@@ -47,7 +47,7 @@ impl Checker<'_> {
             let grants = granted.get(request).map_or(&[][..], |grants| grants);
             let questions = copies.iter().filter_map(|(began, op)| {
                 let asked = &self.ops()[*op];
-                // Skip a retry that arrived after the grant. It only fetches the token, and does not enter the queue.
+                // Skip a retry that only fetched the token of an earlier grant, since it did not enter the queue.
                 let is_claim = matches!(asked.outcome, Outcome::Granted(token)
                     if grants.iter().any(|(at, other)| *other == token && at < began));
                 (asked.mode().is_some() && !is_claim).then(|| self.question(*op, *began, grants))
@@ -329,8 +329,8 @@ impl Checker<'_> {
             Outcome::Granted(_) | Outcome::Gone => true,
             Outcome::Queued => keep.is_some_and(|keep| keep > 0),
             Outcome::Nil => match keep {
-                // A `QUEUE` request may get nil only if it was withdrawn with `QUEUE 0`, which also unblocks all its
-                // duplicates.
+                // A `QUEUE` request may get nil only if it was withdrawn. Both the `QUEUE 0` attempt and an earlier
+                // attempt that is still blocked then get nil.
                 Some(_) => self.copies_of(op).any(|(_, copy)| is_last(copy)),
                 None => block.is_none_or(|ms| ms > 0 && asked.took + 1 >= ms),
             },
