@@ -94,6 +94,18 @@ on_every_server! {
             assert!(format!("{reply:?}").contains(cause), "{reply:?}");
         }
     }
+
+    /// The error lets a client move on to another coordinator, which may still be connected to the full node.
+    fn a_blocking_request_fails_if_the_nodes_accept_no_more_clients(flavour) needs(plaintext) {
+        let nodes = [node(flavour)];
+        let mut admin = nodes[0].raw();
+        assert_eq!(admin.call("CONFIG SET maxclients 1"), "OK");
+        let host = coordinator(flavour, &listed(&nodes)).start();
+        let reply = host.call("LOCK.QACQUIRE k o 100000 BLOCK 0");
+        assert_eq!(admin.call("CONFIG SET maxclients 100"), "OK");
+        assert_eq!(reply.error_code(), Some("NOQUORUM"), "{reply:?}");
+        assert!(format!("{reply:?}").contains("max number of clients"), "{reply:?}");
+    }
 }
 
 on_servers! {
