@@ -12,11 +12,12 @@ pub(super) fn slot_of(key: &[u8]) -> u16 {
     State::<XMODEM>::calculate(hashed_part(key)) % SLOTS
 }
 
-/// Builds the name of an unused key in the same slot as `key`. The name has the hashed part of `key` as its hash tag.
-/// Returns `None` if that gives a different slot, as it can when the part is empty or contains `}`.
-pub(crate) fn absent_neighbour(key: &[u8]) -> Option<Vec<u8>> {
-    let name = [b"{", hashed_part(key), b"}\0redis-lock:absent"].concat();
-    (slot_of(&name) == slot_of(key)).then_some(name)
+/// Builds a key name in the same slot as `key` that applications are unlikely to use.
+///
+/// Leading zero bytes change neither the hash tag nor the CRC, so this also works for a key such as `a}b`, which could
+/// not be put into a hash tag.
+pub(crate) fn absent_neighbour(key: &[u8]) -> Vec<u8> {
+    [&[0; 32], key].concat()
 }
 
 /// The part of a key that determines its slot: its hash tag in braces, or the whole key if the tag is missing or empty.
@@ -63,6 +64,15 @@ pub(crate) fn check_served<'k>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_absent_neighbour_is_in_the_same_slot() {
+        for key in ["", "foo", "a{foo}b", "{foo", "a}b", "{}foo", "\0"] {
+            let neighbour = absent_neighbour(key.as_bytes());
+            assert_ne!(neighbour, key.as_bytes());
+            assert_eq!(slot_of(&neighbour), slot_of(key.as_bytes()), "{key}");
+        }
+    }
 
     /// Checks that `slot_of` follows the hash tag rules. The expected slots come from `CLUSTER KEYSLOT`.
     #[test]

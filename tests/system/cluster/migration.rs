@@ -49,16 +49,20 @@ on_every_server! {
     }
 
     fn no_guard_of_a_transaction_runs_while_its_slot_migrates(flavour) {
-        let (source, target) = two_nodes(flavour);
-        let token = source.call("LOCK.ACQUIRE t a 600000").as_int();
-        let [debit, credit] = ["DECR {t}from", "INCR {t}to"].map(|write| format!("LOCK.GUARD t {token} {write}"));
-        let transfer = |node: &Server| node.raw().pipeline(["ASKING", "MULTI", &debit, &credit, "EXEC"]).remove(4);
-        assert_eq!(transfer(&source).items(), [-1, 1].map(Reply::Int));
-        for (moved, node) in [("{t}to", &source), ("t", &target)] {
-            migrate(&source, &target, moved);
-            let replies = transfer(node);
-            let codes: Vec<_> = replies.items().iter().map(Reply::error_code).collect();
-            assert_eq!(codes, [Some("TRYAGAIN"); 2], "{moved}");
+        // Both names hash to the slot of `{t}`. The second has an empty tag, so its braces are hashed too.
+        for lock in ["t", "{}8818"] {
+            let (source, target) = two_nodes(flavour);
+            let token = source.call(("LOCK.ACQUIRE", lock, "a", 600_000)).as_int();
+            let [debit, credit] = ["DECR {t}from", "INCR {t}to"]
+                .map(|write| format!("LOCK.GUARD {lock} {token} {write}"));
+            let transfer = |node: &Server| node.raw().pipeline(["ASKING", "MULTI", &debit, &credit, "EXEC"]).remove(4);
+            assert_eq!(transfer(&source).items(), [-1, 1].map(Reply::Int));
+            for (moved, node) in [("{t}to", &source), (lock, &target)] {
+                migrate(&source, &target, moved);
+                let replies = transfer(node);
+                let codes: Vec<_> = replies.items().iter().map(Reply::error_code).collect();
+                assert_eq!(codes, [Some("TRYAGAIN"); 2], "{moved}");
+            }
         }
     }
 
