@@ -14,7 +14,7 @@ use super::reply::QUEUED;
 use super::settings::SETTINGS;
 use super::waiter::Message;
 use ::quorum::node::CHANNEL;
-use lock::delivery::Answer;
+use lock::delivery::WaitResult;
 use lock::engine::SLICE;
 use lock::name::{Lock, LockName};
 use lock::time::{MonotonicMillis, Now};
@@ -162,11 +162,11 @@ impl Module for Locks {
         message.to_reply()
     }
 
-    fn on_answered(&mut self, ctx: Context<'_>, message: Message) -> bool {
+    fn on_reply_freed(&mut self, ctx: Context<'_>, message: Message) -> bool {
         // A grant that did not reach its client is normally undone. If this server has become a replica it must not
         // write, so the lock is left to expire on the new primary.
         match message.answer {
-            Answer::Granted(grant) => self.engine.delivered(grant, || !ctx.is_replica()),
+            WaitResult::Granted(grant) => self.engine.delivered(grant, || !ctx.is_replica()),
             _ => false,
         }
     }

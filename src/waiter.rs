@@ -3,7 +3,7 @@
 use super::error::Error;
 use super::locks::Locks;
 use super::reply::{QUEUED, grant};
-use lock::delivery::Answer;
+use lock::delivery::WaitResult;
 use lock::engine::Caller;
 use lock::queue::Client;
 use lock::watchdog::ClientId;
@@ -83,8 +83,8 @@ impl Client for Waiter {
         self.client.handle()
     }
 
-    fn answer(self, answer: Answer) {
-        self.client.answer(Message {
+    fn reply(self, answer: WaitResult) {
+        self.client.reply(Message {
             answer,
             returns_owner: self.returns_owner,
         });
@@ -93,7 +93,7 @@ impl Client for Waiter {
 
 /// A pending reply to a blocked client.
 pub(crate) struct Message {
-    pub(crate) answer: Answer,
+    pub(crate) answer: WaitResult,
     /// Whether the reply must include the generated owner.
     returns_owner: bool,
 }
@@ -102,14 +102,14 @@ impl Message {
     /// Builds the reply, and marks a grant as delivered.
     pub(crate) fn to_reply(&self) -> Result<Reply, Error> {
         match &self.answer {
-            Answer::Granted(granted) => {
+            WaitResult::Granted(granted) => {
                 granted.mark_delivered();
                 let owner = self.returns_owner.then(|| granted.owner.as_owner());
                 Ok(grant(granted.token, owner))
             }
-            Answer::NotGranted => Ok(Reply::Nil),
-            Answer::Queued => Ok(QUEUED),
-            Answer::Refused(refusal) => Err(refusal.clone().into()),
+            WaitResult::NotGranted => Ok(Reply::Nil),
+            WaitResult::Queued => Ok(QUEUED),
+            WaitResult::Refused(refusal) => Err(refusal.clone().into()),
         }
     }
 }

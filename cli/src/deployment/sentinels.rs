@@ -26,7 +26,7 @@ pub(crate) fn are_watching(server: &mut Server) -> Result<bool> {
 
 /// Waits for the next Sentinel hello message, which normally takes up to two seconds. Returns the sender's address and
 /// its name for the primary.
-pub(crate) fn overhear(node: &Node) -> Result<(Address, String)> {
+pub(crate) fn read_hello(node: &Node) -> Result<(Address, String)> {
     let mut connection = node.open()?;
     connection.call(cmd("SUBSCRIBE").arg(CHANNEL))?;
     let message = match connection.receive()? {

@@ -37,10 +37,10 @@ pub(super) fn check(shard: &mut Shard, successor: &Address, checks: &mut Checks)
 fn unknown_to(replica: &mut Server, primary: &mut Server) -> Result<Vec<(u16, String)>> {
     // Valkey replicates a slot's migration state, with a small delay. So on Valkey, report a slot only if the replica
     // lacks that state in every poll.
-    let tells_replicas = !primary.info()?.field("valkey_version").is_empty();
+    let replicates_slot_state = !primary.info()?.field("valkey_version").is_empty();
     let (mut table, mut unknown) = poll(replica, primary)?;
     for _ in 1..MAX_POLLS {
-        let is_decided = if tells_replicas {
+        let is_decided = if replicates_slot_state {
             unknown.is_empty()
         } else {
             !unknown.is_empty()
@@ -51,7 +51,7 @@ fn unknown_to(replica: &mut Server, primary: &mut Server) -> Result<Vec<(u16, St
         thread::sleep(POLL_INTERVAL);
         let before = unknown;
         (table, unknown) = poll(replica, primary)?;
-        unknown.retain(|slot| !tells_replicas || before.contains(slot));
+        unknown.retain(|slot| !replicates_slot_state || before.contains(slot));
     }
     let with_remedy = |slot: &OpenSlot| (slot.number, table.remedy(slot));
     Ok(unknown.iter().map(with_remedy).collect())

@@ -117,7 +117,7 @@ impl Clients {
     }
 
     /// Starts a request, and blocks its client until the result is known.
-    pub(crate) fn ask(&mut self, ctx: Context<'_>, job: Job) -> Result<Reply, Error> {
+    pub(crate) fn submit(&mut self, ctx: Context<'_>, job: Job) -> Result<Reply, Error> {
         if !ctx.may_block() {
             return Err(Error::WithoutConnection);
         }
@@ -141,12 +141,12 @@ impl Clients {
         self.next_number += 1;
         self.numbers.insert(blocked.handle(), number);
         self.blocked.insert(number, blocked);
-        self.losses.asked(number, &job);
+        self.losses.submitted(number, &job);
         if let Some(user) = waiting_user {
             self.waiters.take(number, user);
         }
         if let Some(network) = &mut self.network {
-            network.ask(number, job, now(), UnixMicros(wall_clock()));
+            network.submit(number, job, now(), UnixMicros(wall_clock()));
         }
         self.needs_flush = true;
         Ok(Reply::Later)
@@ -312,9 +312,9 @@ impl Clients {
             if !message.is_grant() {
                 // Forget the request now. Only a grant is tracked until delivery, since it must be undone if the client
                 // has gone.
-                self.told(message.done.number);
+                self.forget_request(message.done.number);
             }
-            client.answer(message);
+            client.reply(message);
         }
     }
 
@@ -324,14 +324,14 @@ impl Clients {
             return;
         }
         if message.was_delivered.get() {
-            self.told(message.done.number);
+            self.forget_request(message.done.number);
         } else {
             self.release(message.done.number);
         }
     }
 
     /// Makes the coordinator forget a finished request, because its reply was delivered or has nothing to undo.
-    fn told(&mut self, number: Number) {
+    fn forget_request(&mut self, number: Number) {
         for network in self.networks() {
             network.coordinator.reply_delivered(number);
         }

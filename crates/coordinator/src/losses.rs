@@ -26,7 +26,7 @@ pub(crate) struct Losses {
 impl Losses {
     /// Records the start of a request. Only a renewal or release with a token can count as a lost lease, because only
     /// the token shows that the client once held the lock.
-    pub(crate) fn asked(&mut self, number: Number, job: &Job) {
+    pub(crate) fn submitted(&mut self, number: Number, job: &Job) {
         let (Task::Renew {
             token: Some(token), ..
         }
@@ -67,7 +67,7 @@ mod tests {
 
     fn release(losses: &mut Losses, token: usize, outcome: Outcome) {
         let token = Token::new(token as u64);
-        losses.asked(Number(0), &Job::new(b"k", b"o", Task::Release { token }));
+        losses.submitted(Number(0), &Job::new(b"k", b"o", Task::Release { token }));
         losses.ended(Number(0), Some(&Finished::Round(outcome, Vec::new())));
     }
 

@@ -84,7 +84,7 @@ impl Module for Clients {
         reply_to(message)
     }
 
-    fn on_answered(&mut self, _ctx: Context<'_>, message: Message) -> bool {
+    fn on_reply_freed(&mut self, _ctx: Context<'_>, message: Message) -> bool {
         self.replied(&message);
         false
     }

@@ -49,8 +49,14 @@ impl Network {
     }
 
     /// Begins a request.
-    pub(super) fn ask(&mut self, number: Number, job: Job, now: MonotonicMicros, wall: UnixMicros) {
-        self.coordinator.ask(number, job, now, wall);
+    pub(super) fn submit(
+        &mut self,
+        number: Number,
+        job: Job,
+        now: MonotonicMicros,
+        wall: UnixMicros,
+    ) {
+        self.coordinator.submit(number, job, now, wall);
         self.exchange(now);
     }
 

@@ -188,7 +188,7 @@ pub(super) fn status_of(sent: Sent, asked: MonotonicMicros, replied: MonotonicMi
     match sent {
         Sent::Replied(value) => votes(&value)
             .unwrap_or_else(|| Status::Fails("unexpected reply to LOCK.NODE STATUS".to_owned())),
-        Sent::Failed(error) if lacks_status(&error) => Status::Answers,
+        Sent::Failed(error) if lacks_status(&error) => Status::Reachable,
         Sent::Failed(reason) | Sent::Unknown(reason) => Status::Fails(reason),
     }
 }

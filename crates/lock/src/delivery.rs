@@ -14,7 +14,7 @@ use std::rc::Rc;
 
 /// The reply to a blocked client.
 #[derive(Debug)]
-pub enum Answer {
+pub enum WaitResult {
     Granted(Grant),
     /// The request timed out or was withdrawn, and has left the queue.
     NotGranted,

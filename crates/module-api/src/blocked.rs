@@ -17,7 +17,7 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::ptr::{self, NonNull};
 
-/// A blocked client. If this is dropped without a call of `answer` or `release`, the client gets an internal error.
+/// A blocked client. If this is dropped without a call of `reply` or `release`, the client gets an internal error.
 pub struct Blocked<M: Module> {
     /// `None` once the handle has been returned to the server.
     raw: Option<NonNull<raw::RedisModuleBlockedClient>>,
@@ -60,7 +60,7 @@ impl<M: Module> Blocked<M> {
     }
 
     /// Unblocks the client with a reply built from `message`.
-    pub fn answer(mut self, message: M::Message) {
+    pub fn reply(mut self, message: M::Message) {
         self.unblock(Some(Sent(Some(message))));
     }
 
@@ -159,7 +159,7 @@ fn leave<M: Module>(ctx: Context<'_>, handle: *mut raw::RedisModuleBlockedClient
     .unwrap_or(Reply::Nil)
 }
 
-/// The callback that frees the message passed to `UnblockClient`, by handing it to `Module::on_answered`. The server
+/// The callback that frees the message passed to `UnblockClient`, by handing it to `Module::on_reply_freed`. The server
 /// calls it whether or not the reply was sent.
 unsafe extern "C" fn on_free<M: Module>(ctx: *mut raw::RedisModuleCtx, data: *mut c_void) {
     guard(|| {
@@ -173,7 +173,7 @@ unsafe extern "C" fn on_free<M: Module>(ctx: *mut raw::RedisModuleCtx, data: *mu
         };
         let message = sent.0?;
         with_state::<M, _>(|shared| {
-            if shared.module.on_answered(ctx, message) {
+            if shared.module.on_reply_freed(ctx, message) {
                 shared.set_timer(ctx);
             }
         })

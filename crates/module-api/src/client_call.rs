@@ -13,7 +13,7 @@ use std::cell::Cell;
 use std::ffi::{CStr, c_int};
 use std::ptr;
 
-/// The result of [`Context::answer_by`].
+/// The result of [`Context::call_and_reply`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Called {
     /// The command's reply, which may be an error, was forwarded to the client.
@@ -44,7 +44,7 @@ impl<'c> Context<'c> {
     /// server does not reveal the connection behind it.
     pub fn has_connection(self) -> bool {
         // Finding the client id is not enough, because some servers list internal clients among the connections. Also
-        // rule out scripts, commands run by `answer_by`, and calls from other modules. Outside a transaction, the
+        // rule out scripts, commands run by `call_and_reply`, and calls from other modules. Outside a transaction, the
         // `DENY_BLOCKING` flag indicates a call from a module.
         let is_internal = self.is_in_script()
             || IS_RUNNING.0.get()
@@ -86,7 +86,7 @@ impl<'c> Context<'c> {
 
     /// Runs a command as the client's ACL user, replicates it, and forwards its reply. The module's state must not be
     /// borrowed, because the command may be one of the module's own. See [`Reply::After`](crate::Reply::After).
-    pub fn answer_by(self, command: &CStr, args: &Args<'_>, memory: Memory) -> Called {
+    pub fn call_and_reply(self, command: &CStr, args: &Args<'_>, memory: Memory) -> Called {
         assert_closed();
         let format = match memory {
             Memory::Checked => c"!0CSMEv",
@@ -127,10 +127,11 @@ impl<'c> Context<'c> {
         }
     }
 
-    /// Like [`answer_by`](Self::answer_by), but for another module's command, which may try to block regardless of its
-    /// flags. Outside a transaction the command is run inside a script, where the server forbids blocking.
-    pub fn answer_by_foreign(self, command: &CStr, args: &Args<'_>, memory: Memory) -> Called {
-        let answer = || self.answer_by(command, args, memory);
+    /// Like [`call_and_reply`](Self::call_and_reply), but for another module's command, which may try to block
+    /// regardless of its flags. Outside a transaction the command is run inside a script, where the server forbids
+    /// blocking.
+    pub fn call_and_reply_foreign(self, command: &CStr, args: &Args<'_>, memory: Memory) -> Called {
+        let answer = || self.call_and_reply(command, args, memory);
         if self.is_in_transaction() && !self.is_in_script() {
             return answer();
         }
@@ -148,5 +149,5 @@ impl<'c> Context<'c> {
     }
 }
 
-/// Whether a command started by `answer_by` is running.
+/// Whether a command started by `call_and_reply` is running.
 pub(crate) static IS_RUNNING: MainThread<Cell<bool>> = MainThread(Cell::new(false));

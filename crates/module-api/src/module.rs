@@ -37,7 +37,7 @@ pub trait Module: Default + Stated {
     /// The error type of the module's commands.
     type Error: Failure;
     /// The value that the module passes when it unblocks a client. `reply` builds the client's reply from it, and
-    /// `on_answered` then consumes it.
+    /// `on_reply_freed` then consumes it.
     type Message;
 
     /// Called at load time, after the settings have been applied. An error aborts the load.
@@ -80,7 +80,7 @@ pub trait Module: Default + Stated {
     fn reply(message: &Self::Message) -> Result<Reply, Self::Error>;
 
     /// Called when the server has sent or discarded a blocked client's reply. Returns whether to reschedule the timer.
-    fn on_answered(&mut self, ctx: Context<'_>, message: Self::Message) -> bool;
+    fn on_reply_freed(&mut self, ctx: Context<'_>, message: Self::Message) -> bool;
 
     /// Called when a blocked client disconnects or gets `CLIENT UNBLOCK`. The returned reply is sent only for
     /// `CLIENT UNBLOCK` without `ERROR`.

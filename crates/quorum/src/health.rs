@@ -12,7 +12,7 @@ pub enum Status {
     /// The node votes. `id` is its unique `run_id`.
     Votes { id: Vec<u8>, clock: Reading },
     /// The node runs an older release without `STATUS`, and is assumed to vote.
-    Answers,
+    Reachable,
     /// The node does not vote, for this reason.
     Fails(String),
 }
@@ -36,7 +36,7 @@ pub fn faults<'s>(
     let mut seen: Vec<(&[u8], &str)> = Vec::new();
     let fault = |(address, status): (&'s str, &'s Status)| match status {
         Status::Fails(reason) => Some(reason.clone()),
-        Status::Answers => None,
+        Status::Reachable => None,
         Status::Votes { id, .. } => {
             let first = seen.iter().find(|(other, _)| other == id);
             let fault = first.map(|(_, first)| format!("is the same server as {first}"));
@@ -240,12 +240,12 @@ impl Health {
     }
 
     /// Records a node's status, and returns the changes to log. A fault is logged once, even if its cause changes.
-    pub fn heard(&mut self, node: usize, status: Status) -> Vec<Change> {
+    pub fn record(&mut self, node: usize, status: Status) -> Vec<Change> {
         if let Some(known) = self.known.get_mut(node) {
             known.status = Some(status);
         }
         let faults = faults(self.known.iter().map(|known| {
-            let status = known.status.as_ref().unwrap_or(&Status::Answers);
+            let status = known.status.as_ref().unwrap_or(&Status::Reachable);
             (known.address.as_str(), status)
         }));
         let mut changed = Vec::new();
@@ -293,7 +293,7 @@ mod tests {
     }
 
     fn told(health: &mut Health, node: usize, status: Status) -> Vec<String> {
-        let changes = health.heard(node, status);
+        let changes = health.record(node, status);
         changes.into_iter().map(|change| change.text).collect()
     }
 
@@ -302,7 +302,7 @@ mod tests {
         let mut first = health("a,b,c", None);
         assert_eq!(first.voting(), 0);
         assert!(told(&mut first, 0, votes("1")).is_empty());
-        assert!(told(&mut first, 1, Status::Answers).is_empty());
+        assert!(told(&mut first, 1, Status::Reachable).is_empty());
         assert_eq!(
             told(&mut first, 2, Status::Fails("refused\n".to_owned())),
             [r"node c does not vote: refused\n (2 of 3 nodes are left, 2 are needed)"]
@@ -321,8 +321,8 @@ mod tests {
     #[test]
     fn a_server_under_two_addresses_counts_once() {
         let mut health = health("a,b,c", None);
-        health.heard(2, votes("1"));
-        health.heard(1, votes("2"));
+        health.record(2, votes("1"));
+        health.record(1, votes("2"));
         let lines = told(&mut health, 0, votes("1"));
         assert!(lines[0].starts_with("node c does not vote: is the same server as a"));
         assert_eq!((health.voting(), health.clocks().len()), (2, 2));
@@ -333,7 +333,7 @@ mod tests {
         let mut health = health("a,b,c", None);
         let (slow, now) = ([1].into_iter().collect(), MonotonicMicros(0));
         assert!(health.can_spare(slow, now));
-        health.heard(2, Status::Fails("NOVOTE".to_owned()));
+        health.record(2, Status::Fails("NOVOTE".to_owned()));
         // Node 2 now refuses to vote, so a majority needs the slow node 1. That must hold whether the last message to
         // node 2 failed (as a `VOTE` would) or succeeded (as an `UNVOTE` would).
         for contact in [Contact::Failed, Contact::Replied] {

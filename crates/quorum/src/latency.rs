@@ -33,7 +33,7 @@ struct SlowVote {
 
 impl Latency {
     /// Records any reply. `took` is its latency, if it was late.
-    pub fn heard(&mut self, took: Option<u64>, now: MonotonicMicros) {
+    pub fn record(&mut self, took: Option<u64>, now: MonotonicMicros) {
         self.heard = Some(now);
         self.is_too_slow = took.is_some_and(|took| took > LONGEST_WAIT);
     }

@@ -29,7 +29,7 @@ pub struct Tie {
     /// The nodes that refused the lock in the latest round.
     pub(super) refused: NodeSet,
     /// The nodes whose replies in the latest round are outstanding.
-    pub(super) unheard: NodeSet,
+    pub(super) outstanding: NodeSet,
 }
 
 /// The next action after a refused round.
@@ -48,7 +48,7 @@ impl Tie {
     pub fn begin(&mut self, nodes: Nodes) {
         *self = Self {
             rounds: self.rounds.saturating_add(1),
-            unheard: (0..nodes.count()).collect(),
+            outstanding: (0..nodes.count()).collect(),
             ..Self::default()
         };
     }
@@ -60,7 +60,7 @@ impl Tie {
 
     /// Records a node's reply to the latest round's vote.
     pub fn replied(&mut self, node: usize, reply: NodeReply) {
-        self.unheard.remove(node);
+        self.outstanding.remove(node);
         match reply {
             NodeReply::Granted(_) => self.granted.insert(node),
             NodeReply::Refused => self.refused.insert(node),
@@ -82,8 +82,8 @@ impl Tie {
     pub fn not_worth_waiting_for(&self, nodes: Nodes, down: NodeSet) -> NodeSet {
         let (granted, majority) = (self.granted.count(), nodes.majority());
         let is_divided = granted < majority && granted + self.refused.count() >= majority;
-        if is_divided && self.rounds < ROUNDS && self.unheard.is_within(down) {
-            self.unheard
+        if is_divided && self.rounds < ROUNDS && self.outstanding.is_within(down) {
+            self.outstanding
         } else {
             NodeSet::default()
         }
@@ -103,7 +103,7 @@ impl Tie {
             // put the request into the nodes' queues.
             let ms = (1 << self.rounds) - 2;
             Next::Again(Duration::from_millis(ms))
-        } else if self.unheard.is_within(down) {
+        } else if self.outstanding.is_within(down) {
             Next::Busy
         } else {
             Next::Listen

@@ -107,7 +107,7 @@ impl<'c, 'm> Part<'c, 'm> {
     /// Applies this node's `decision` on a vote to the lock's key. The reply is the token, or nil if the node refused.
     pub(super) fn vote(&mut self, ballot: &Ballot<'_>, decision: Voted) -> Result<Reply, Error> {
         let owner = ballot.owner;
-        let request = ballot.asked().request;
+        let request = ballot.as_acquire().request;
         let token = match decision {
             Voted::Granted(token, write) => {
                 self.module.engine.stats.votes += 1;

@@ -41,7 +41,7 @@ pub(crate) fn run_with_window(
 
     let mut part = Part::open(ctx, module, key);
     let window = window(at, within, part.now);
-    let decision = part.decide(ballot.asked().requester(), |node, found, fence| {
+    let decision = part.decide(ballot.as_acquire().requester(), |node, found, fence| {
         node.relock(found, &ballot, token, window, fence)
     })?;
     part.vote(&ballot, decision)

@@ -28,7 +28,7 @@ pub(crate) fn run(
     let ballot = Ballot::new(owner, ttl, attempt, options.shared.is_some());
 
     let mut part = Part::open(ctx, module, key);
-    let decision = part.decide(ballot.asked().requester(), |node, found, fence| {
+    let decision = part.decide(ballot.as_acquire().requester(), |node, found, fence| {
         node.vote(found, &ballot, token, waiter.as_ref(), fence)
     })?;
     part.vote(&ballot, decision)

@@ -367,7 +367,7 @@ impl Group {
         } else {
             let node = self.watched_server().map_err(unknown(false))?;
             let node = node.ok_or(Supervisor::Nobody)?;
-            let (address, service) = sentinels::overhear(node).map_err(unknown(true))?;
+            let (address, service) = sentinels::read_hello(node).map_err(unknown(true))?;
             target.seeds = vec![node.at(&address)];
             service
         };

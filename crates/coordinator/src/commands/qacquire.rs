@@ -48,6 +48,6 @@ impl Command<Clients> for QuorumAcquire {
         let mut job = Job::new(key.bytes(), owner, Task::Acquire { ttl, timeout });
         job.wants_share = is_shared;
         job.returns_owner = owner_arg.is_generated();
-        clients.ask(ctx, job)
+        clients.submit(ctx, job)
     }
 }

@@ -24,6 +24,6 @@ impl Command<Clients> for QuorumInfo {
     fn run(ctx: Context<'_>, mut args: Args<'_>, clients: &mut Clients) -> Result<Reply, Error> {
         let key = required(&mut args)?;
         let job = Job::new(key.bytes(), &[], Task::Info);
-        clients.ask(ctx, job)
+        clients.submit(ctx, job)
     }
 }

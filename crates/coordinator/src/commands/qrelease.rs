@@ -30,6 +30,6 @@ impl Command<Clients> for QuorumRelease {
         let owner = owner(required(&mut args)?.bytes())?;
         let Options { token, .. } = Options::parse(&mut args, &[Word::Token])?;
         let job = Job::new(key.bytes(), owner.bytes(), Task::Release { token });
-        clients.ask(ctx, job)
+        clients.submit(ctx, job)
     }
 }

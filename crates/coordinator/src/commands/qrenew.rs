@@ -34,6 +34,6 @@ impl Command<Clients> for QuorumRenew {
         let Options { token, .. } = Options::parse(&mut args, &[Word::Token])?;
         check_ttl(ttl)?;
         let job = Job::new(key.bytes(), owner.bytes(), Task::Renew { ttl, token });
-        clients.ask(ctx, job)
+        clients.submit(ctx, job)
     }
 }

@@ -293,7 +293,13 @@ impl Coordinator {
     }
 
     /// Begins a request.
-    pub(super) fn ask(&mut self, number: Number, job: Job, now: MonotonicMicros, wall: UnixMicros) {
+    pub(super) fn submit(
+        &mut self,
+        number: Number,
+        job: Job,
+        now: MonotonicMicros,
+        wall: UnixMicros,
+    ) {
         self.read_clocks(now, wall);
         if matches!(job.task, Task::Info) {
             return self.survey(number, &job, now);

@@ -94,10 +94,10 @@ impl Coordinator {
             return;
         };
         match *report {
-            Report::Final(Sent::Replied(_)) | Report::Unsent => latency.heard(None, now),
+            Report::Final(Sent::Replied(_)) | Report::Unsent => latency.record(None, now),
             Report::Overdue(_) => latency.missed(now),
             Report::Late(Sent::Replied(_), took) => {
-                latency.heard(Some(took), now);
+                latency.record(Some(took), now);
                 if matches!(tag.purpose, Purpose::Round(message) if is_vote(message)) {
                     latency.voted_late(took, now);
                     self.slow_votes += 1;
@@ -139,7 +139,7 @@ impl Coordinator {
     /// release without a token could end the owner's next hold.
     fn send_again(&mut self, tag: Tag, sent: Sent, now: MonotonicMicros) {
         let Purpose::Round(message) = tag.purpose else {
-            return self.ask_for_survey(tag);
+            return self.send_survey(tag);
         };
         match self.rounds.get_mut(&tag.round) {
             Some(running)

@@ -49,7 +49,7 @@ impl Coordinator {
         self.surveys.insert(round, survey);
         for node in 0..count {
             for purpose in [Purpose::Info, Purpose::Status(now)] {
-                self.ask_for_survey(Tag {
+                self.send_survey(Tag {
                     round,
                     node,
                     purpose,
@@ -59,7 +59,7 @@ impl Coordinator {
     }
 
     /// Sends a survey's `LOCK.INFO` or `STATUS`, according to `tag`.
-    pub(super) fn ask_for_survey(&mut self, tag: Tag) {
+    pub(super) fn send_survey(&mut self, tag: Tag) {
         let Some(survey) = self.surveys.get(&tag.round) else {
             return;
         };

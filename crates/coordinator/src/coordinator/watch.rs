@@ -72,7 +72,7 @@ impl Coordinator {
             }
             Report::Final(sent) => {
                 let status = status(sent);
-                let is_old = status == Status::Answers;
+                let is_old = status == Status::Reachable;
                 let contact = if is_old {
                     Contact::Replied
                 } else {
@@ -108,15 +108,15 @@ impl Coordinator {
     /// that the node missed.
     fn note_status(&mut self, node: usize, status: Status, now: MonotonicMicros) {
         // An older release replies to `STATUS` with an error, which still shows that the node is alive.
-        if status == Status::Answers
+        if status == Status::Reachable
             && let Some(latency) = self.health.latency(node)
         {
-            latency.heard(None, now);
+            latency.record(None, now);
         }
         if !matches!(status, Status::Fails(_)) {
             self.resend(node);
         }
-        for change in self.health.heard(node, status) {
+        for change in self.health.record(node, status) {
             self.log_lines.push(if change.is_fault {
                 LogLine::Warning(change.text)
             } else {

@@ -172,11 +172,11 @@ impl Play {
     }
 
     /// Runs a request, and returns its outcome and its duration.
-    fn ask(&mut self, task: Task) -> (&'static str, u64) {
+    fn submit(&mut self, task: Task) -> (&'static str, u64) {
         self.requests += 1;
         let (number, start, (now, wall)) = (Number(self.requests), self.now, self.clocks());
         self.coordinator
-            .ask(number, Job::new(b"k", b"o", task), now, wall);
+            .submit(number, Job::new(b"k", b"o", task), now, wall);
         self.turn();
         let done = loop {
             if let Some(done) = self.coordinator.take_done().pop() {
@@ -252,10 +252,10 @@ fn late_answers_count_while_no_majority_has_answered() {
     ] {
         let mut play = Play::new(nodes);
         for _ in 0..5 {
-            assert_eq!(play.ask(acquire()), ("yes", 500));
-            assert_eq!(play.ask(renew()), ("yes", 500));
-            assert_eq!(play.ask(Task::Info).0, "yes");
-            assert_eq!(play.ask(RELEASE), ("yes", 500));
+            assert_eq!(play.submit(acquire()), ("yes", 500));
+            assert_eq!(play.submit(renew()), ("yes", 500));
+            assert_eq!(play.submit(Task::Info).0, "yes");
+            assert_eq!(play.submit(RELEASE), ("yes", 500));
             play.pass(1_700);
         }
         assert!(play.coordinator.health().voting() >= 2);
@@ -265,7 +265,7 @@ fn late_answers_count_while_no_majority_has_answered() {
 
 #[test]
 fn a_round_ends_one_timeout_after_a_majority_has_answered() {
-    let ask = |third| Play::new([Yes(0), No(500), third]).ask(one_round());
+    let ask = |third| Play::new([Yes(0), No(500), third]).submit(one_round());
     assert_eq!(ask(Yes(599)), ("yes", 599));
     assert_eq!(ask(Yes(601)), ("no", 600));
     assert_eq!(ask(Frozen), ("no", 600));
@@ -274,43 +274,46 @@ fn a_round_ends_one_timeout_after_a_majority_has_answered() {
 #[test]
 fn nodes_that_refuse_or_have_been_silent_are_not_awaited() {
     for task in [acquire(), renew(), RELEASE, Task::Info] {
-        assert_eq!(Play::new([Yes(0), Dead, Dead]).ask(task), ("no quorum", 0));
+        assert_eq!(
+            Play::new([Yes(0), Dead, Dead]).submit(task),
+            ("no quorum", 0)
+        );
         let mut play = Play::new([Yes(0), Frozen, Frozen]);
-        assert_eq!(play.ask(task), ("no quorum", LONGEST));
-        assert_eq!(play.ask(task), ("no quorum", TIMEOUT));
+        assert_eq!(play.submit(task), ("no quorum", LONGEST));
+        assert_eq!(play.submit(task), ("no quorum", TIMEOUT));
 
         let mut idle = Play::new([Yes(0), Dead, Frozen]);
         idle.pass(LONGEST);
-        assert_eq!(idle.ask(task), ("no quorum", TIMEOUT));
+        assert_eq!(idle.submit(task), ("no quorum", TIMEOUT));
         idle.nodes[2] = Yes(500);
         idle.pass(2_000);
-        assert_eq!(idle.ask(task), ("yes", 500));
+        assert_eq!(idle.submit(task), ("yes", 500));
     }
 }
 
 #[test]
 fn a_longer_node_timeout_is_waited_out() {
     let mut play = Play::with_timeout([Yes(0), Yes(4_000), Frozen], 5_000);
-    assert_eq!(play.ask(renew()), ("yes", 4_000));
+    assert_eq!(play.submit(renew()), ("yes", 4_000));
     play.nodes[1] = Frozen;
-    assert_eq!(play.ask(renew()), ("no quorum", 5_000));
+    assert_eq!(play.submit(renew()), ("no quorum", 5_000));
 }
 
 #[test]
 fn a_minority_delays_split_votes_by_one_timeout_at_most() {
     for third in [Yes(500), Disk(500), Frozen] {
         let mut play = Play::new([Yes(30), Yes(30), third]);
-        assert_eq!(play.ask(renew()), ("yes", 30));
+        assert_eq!(play.submit(renew()), ("yes", 30));
         play.pass(500);
         play.nodes[1] = No(30);
         for _ in 0..5 {
-            assert_eq!(play.ask(one_round()), ("no", TIMEOUT));
-            assert_eq!(play.ask(RELEASE), ("no quorum", TIMEOUT));
+            assert_eq!(play.submit(one_round()), ("no", TIMEOUT));
+            assert_eq!(play.submit(RELEASE), ("no quorum", TIMEOUT));
         }
     }
     let mut play = Play::new([Yes(30), No(30), Login(10_000)]);
     play.pass(1_000);
-    assert_eq!(play.ask(one_round()), ("no", 30));
+    assert_eq!(play.submit(one_round()), ("no", 30));
 }
 
 /// Nodes 1 and 2 have slow disks, and the lock is on nodes 0 and 2. Node 1 has lost the lock, and refuses at once
@@ -319,42 +322,42 @@ fn a_minority_delays_split_votes_by_one_timeout_at_most() {
 #[test]
 fn a_lock_on_a_bare_majority_outlasts_a_slow_majority() {
     let mut play = Play::new([Yes(0), Disk(500), Disk(500)]);
-    assert_eq!(play.ask(acquire()), ("yes", 500));
+    assert_eq!(play.submit(acquire()), ("yes", 500));
     play.nodes[1] = No(0);
     for task in [renew(), Task::Info, renew(), RELEASE] {
-        assert_eq!(play.ask(task), ("yes", 500));
+        assert_eq!(play.submit(task), ("yes", 500));
     }
 }
 
 #[test]
 fn a_renewal_waits_for_one_slow_node_only_if_its_vote_decides() {
     let mut play = Play::new([Yes(0), No(0), Disk(500)]);
-    assert_eq!(play.ask(renew()), ("no quorum", TIMEOUT));
+    assert_eq!(play.submit(renew()), ("no quorum", TIMEOUT));
     play.pass(500);
-    assert_eq!(play.ask(renew()), ("yes", 500));
+    assert_eq!(play.submit(renew()), ("yes", 500));
     play.nodes[1] = Yes(0);
-    assert_eq!(play.ask(renew()), ("yes", 0));
+    assert_eq!(play.submit(renew()), ("yes", 0));
     play.nodes = [No(0), No(0), Disk(500)];
-    assert_eq!(play.ask(renew()), ("no", 0));
+    assert_eq!(play.submit(renew()), ("no", 0));
 }
 
 #[test]
 fn a_frozen_node_holds_up_no_release_and_a_renewal_only_if_it_was_slow() {
     for (before, renewal) in [(Yes(0), TIMEOUT), (Disk(500), LONGEST)] {
         let mut play = Play::new([Yes(0), Yes(0), before]);
-        play.ask(renew());
+        play.submit(renew());
         play.pass(500);
         play.nodes = [Yes(0), No(0), Frozen];
-        assert_eq!(play.ask(RELEASE), ("no quorum", TIMEOUT));
-        assert_eq!(play.ask(renew()), ("no quorum", renewal));
-        assert_eq!(play.ask(renew()), ("no quorum", TIMEOUT));
+        assert_eq!(play.submit(RELEASE), ("no quorum", TIMEOUT));
+        assert_eq!(play.submit(renew()), ("no quorum", renewal));
+        assert_eq!(play.submit(renew()), ("no quorum", TIMEOUT));
     }
 }
 
 #[test]
 fn a_slow_majority_has_time_to_settle_on_a_token() {
     let mut play = Play::new([Yes(0), Behind(500), No(400)]);
-    assert_eq!(play.ask(acquire()), ("yes", 1_000));
+    assert_eq!(play.submit(acquire()), ("yes", 1_000));
 }
 
 #[test]
@@ -362,7 +365,7 @@ fn nodes_that_answer_after_every_round_has_ended_are_not_asked_for_votes() {
     let mut play = Play::new([Yes(2_500); 3]);
     play.pass(3_000);
     for _ in 0..50 {
-        assert_eq!(play.ask(acquire()), ("no quorum", TIMEOUT));
+        assert_eq!(play.submit(acquire()), ("no quorum", TIMEOUT));
     }
     assert_eq!(play.last(0, "VOTE"), None);
     assert_eq!(play.coordinator.health().voting(), 0);
@@ -371,11 +374,11 @@ fn nodes_that_answer_after_every_round_has_ended_are_not_asked_for_votes() {
 #[test]
 fn a_message_that_waited_for_a_login_goes_out_only_while_its_round_is_undecided() {
     let mut play = Play::new([Yes(0), Login(700), Login(750)]);
-    assert_eq!(play.ask(RELEASE), ("yes", 700));
+    assert_eq!(play.submit(RELEASE), ("yes", 700));
     play.pass(1_000);
     assert_eq!(play.last(2, "END"), None);
     assert_eq!(
-        Play::new([Yes(0), Login(700), Dead]).ask(Task::Info),
+        Play::new([Yes(0), Login(700), Dead]).submit(Task::Info),
         ("yes", 700)
     );
 }
@@ -387,7 +390,7 @@ fn a_release_that_waited_for_a_login_does_not_go_out_after_its_client() {
     let mut play = Play::new([Yes(0), Login(700), Login(700)]);
     let (now, wall) = play.clocks();
     play.coordinator
-        .ask(Number(0), Job::new(b"k", b"o", RELEASE), now, wall);
+        .submit(Number(0), Job::new(b"k", b"o", RELEASE), now, wall);
     play.pass(500);
     play.coordinator.client_gone(Number(0), play.clocks().0);
     play.pass(1_000);
@@ -397,8 +400,8 @@ fn a_release_that_waited_for_a_login_does_not_go_out_after_its_client() {
 #[test]
 fn a_majority_that_lets_nobody_in_is_given_up() {
     let mut play = Play::new([Yes(0), Login(60_000), Login(60_000)]);
-    assert_eq!(play.ask(acquire()), ("no quorum", LONGEST));
-    assert_eq!(play.ask(acquire()), ("no quorum", 0));
+    assert_eq!(play.submit(acquire()), ("no quorum", LONGEST));
+    assert_eq!(play.submit(acquire()), ("no quorum", 0));
 }
 
 #[test]
@@ -418,7 +421,7 @@ fn whatever_the_nodes_do_a_round_takes_two_seconds_at_most_and_leaves_nothing() 
         ];
         play.nodes[random.usize(..3)] = kinds[random.usize(..kinds.len())];
         let task = [one_round(), renew(), RELEASE, Task::Info][random.usize(..4)];
-        let (_, took) = play.ask(task);
+        let (_, took) = play.submit(task);
         // Allow 1 ms extra for `one_round()`, which is an acquire with `BLOCK 1`. If its first round fails at once, a
         // second round starts 1 ms later, and can take the full time.
         assert!(took <= LONGEST + TIMEOUT + 1, "{task:?} took {took} ms");
@@ -438,7 +441,11 @@ fn a_wait_for_a_lock_that_is_free_on_one_slow_node_ends_with_nil() {
         let mut play = Play::new([Yes(300), No(300), Dead]);
         let timeout = Some(Timeout::Millis(block.try_into().expect("not 0")));
         let ttl = ttl();
-        assert_eq!(play.ask(Task::Acquire { ttl, timeout }).0, "no", "{block}");
+        assert_eq!(
+            play.submit(Task::Acquire { ttl, timeout }).0,
+            "no",
+            "{block}"
+        );
     }
 }
 
@@ -446,9 +453,9 @@ fn a_wait_for_a_lock_that_is_free_on_one_slow_node_ends_with_nil() {
 fn places_are_kept_for_longer_only_while_the_majority_is_slow() {
     for (second, keep) in [(Disk(500), "1100:"), (Disk(0), "100:")] {
         let mut play = Play::new([Yes(0), second, Disk(500)]);
-        play.ask(renew());
+        play.submit(renew());
         play.pass(500);
-        play.ask(one_round());
+        play.submit(one_round());
         let place = play.last(0, "VOTE").and_then(<[_]>::last).expect("a vote");
         assert!(place.starts_with(keep), "{place}");
     }
@@ -459,14 +466,14 @@ fn a_node_is_slow_by_its_votes_until_it_stores_some_in_time_or_a_minute_has_pass
     let mut play = Play::new([Yes(0), Disk(200), Disk(200)]);
     play.pass(3_000);
     assert_eq!(play.slow_nodes(), 0);
-    play.ask(renew());
+    play.submit(renew());
     assert_eq!(
         (play.slow_nodes(), play.coordinator.take_slow_votes()),
         (2, 2)
     );
     play.nodes = [Yes(0), Yes(0), No(0)];
     for slow in [2, 2, 2, 1, 1] {
-        play.ask(renew());
+        play.submit(renew());
         assert_eq!(play.slow_nodes(), slow);
     }
     play.pass(60_000);

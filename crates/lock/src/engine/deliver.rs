@@ -2,7 +2,7 @@
 
 use super::Engine;
 use crate::announcements;
-use crate::delivery::{Answer, Grant, Receipt, Undelivered};
+use crate::delivery::{Grant, Receipt, Undelivered, WaitResult};
 use crate::fence::Token;
 use crate::keyspace::Keyspace;
 use crate::lease::{Deadline, Ttl};
@@ -63,7 +63,7 @@ impl<C: Client> Engine<C> {
         };
         if let Some(client) = waiter.wait_state.into_client() {
             self.in_flight.add();
-            client.answer(Answer::Granted(Grant {
+            client.reply(WaitResult::Granted(Grant {
                 owner: waiter.owner,
                 token,
                 locks: granted.locks,
@@ -201,7 +201,7 @@ pub(super) fn refuse<C: Client>(keys: &mut impl Keyspace, waiter: Waiter<C>, ref
         notify(keys, &waiter);
     }
     if let Some(client) = waiter.wait_state.into_client() {
-        client.answer(Answer::Refused(refusal));
+        client.reply(WaitResult::Refused(refusal));
     }
 }
 

@@ -242,7 +242,7 @@ impl<C: Client> Engine<C> {
         self.steps = self.steps.saturating_sub(more);
         let monotonic = now.monotonic.as_millis();
         if let Some(first) = hand_over.granted.first() {
-            let asked = first.waiter.asked();
+            let asked = first.waiter.as_acquire();
             for passed in &hand_over.locks {
                 let lock = passed.name.as_lock();
                 self.stats.handovers += 1;

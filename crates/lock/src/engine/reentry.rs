@@ -9,7 +9,7 @@
 
 use super::Engine;
 use super::deliver::{notify, refuse};
-use crate::delivery::{Answer, Receipt};
+use crate::delivery::{Receipt, WaitResult};
 use crate::fence::Token;
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::lease::Deadline;
@@ -80,7 +80,7 @@ impl<C: Client> Engine<C> {
             && let Some(waiter) = self.waits.leave(ticket)
             && let Some(client) = waiter.wait_state.into_client()
         {
-            client.answer(Answer::Queued);
+            client.reply(WaitResult::Queued);
         }
     }
 
@@ -111,7 +111,7 @@ impl<C: Client> Engine<C> {
         let Some(waiter) = self.waits.waiter(ticket) else {
             return;
         };
-        let mut asked = waiter.asked();
+        let mut asked = waiter.as_acquire();
         if let Some(id) = asked.request
             && let Some(Recorded::Acquire(token)) = self.replays.acquire(lock, asked.owner, id)
         {
@@ -141,7 +141,7 @@ impl<C: Client> Engine<C> {
                 (token, Receipt::default())
             }
             Ok((token, None)) => {
-                self.repeat(keys, lock, &waiter.asked(), token, current, now);
+                self.repeat(keys, lock, &waiter.as_acquire(), token, current, now);
                 (token, Receipt::delivered())
             }
             Err(refusal) => return refuse(keys, waiter, refusal),

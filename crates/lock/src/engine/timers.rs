@@ -2,7 +2,7 @@
 //! Also resumes grants when a [quiet time](crate::quiet) ends.
 
 use super::{Engine, SLICE};
-use crate::delivery::Answer;
+use crate::delivery::WaitResult;
 use crate::keyspace::Keyspace;
 use crate::queue::{Client, TimedOut};
 use crate::quiet::Doubt;
@@ -53,13 +53,13 @@ impl<C: Client> Engine<C> {
         {
             steps -= 1;
             match timed_out {
-                TimedOut::Poll(client) => client.answer(Answer::Queued),
+                TimedOut::Poll(client) => client.reply(WaitResult::Queued),
                 TimedOut::Waiter(waiter) => {
                     steps = steps.saturating_sub(waiter.places - 1);
                     self.stats.timeouts += 1;
                     self.monitor.wait_ended(&waiter, None, now);
                     if let Some(client) = waiter.wait_state.into_client() {
-                        client.answer(Answer::NotGranted);
+                        client.reply(WaitResult::NotGranted);
                     }
                 }
             }

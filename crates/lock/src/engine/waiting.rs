@@ -3,7 +3,7 @@
 use super::deliver::refuse;
 use super::{Caller, Engine, Outcome, Request, SLICE, Wait};
 use crate::deadlock::{NewWaiter, cycle, own_cycle};
-use crate::delivery::{Answer, Grant};
+use crate::delivery::{Grant, WaitResult};
 use crate::holders::Holder;
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::lease::Deadline;
@@ -273,7 +273,7 @@ impl<C: Client> Engine<C> {
         let ttl = request.asked.ttl;
         let id = caller.client_id();
         if let Some(earlier) = self.waits.retry(ticket, ttl, id, wait_state) {
-            earlier.answer(Answer::Queued);
+            earlier.reply(WaitResult::Queued);
         }
         outcome
     }
@@ -296,7 +296,7 @@ impl<C: Client> Engine<C> {
         {
             self.monitor.wait_ended(&waiter, None, now);
             if let Some(client) = waiter.wait_state.into_client() {
-                client.answer(Answer::NotGranted);
+                client.reply(WaitResult::NotGranted);
             }
         }
     }
@@ -332,7 +332,7 @@ impl<C: Client> Engine<C> {
         self.watches.forget_gone(SLICE);
         while let Some(waiter) = self.waits.take_blocked() {
             if let Some(client) = waiter.wait_state.into_client() {
-                client.answer(Answer::Refused(Refusal::Demoted));
+                client.reply(WaitResult::Refused(Refusal::Demoted));
             }
         }
         if !self.waits.is_empty() {

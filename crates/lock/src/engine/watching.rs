@@ -129,7 +129,7 @@ impl<C: Client> Engine<C> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::delivery::Answer;
+    use crate::delivery::WaitResult;
     use crate::fence::Token;
     use crate::lease::{Deadline, Ttl};
     use crate::memory::Memory;
@@ -150,7 +150,7 @@ mod tests {
 
         fn handle(&self) {}
 
-        fn answer(self, _answer: Answer) {}
+        fn reply(self, _answer: WaitResult) {}
     }
 
     #[derive(Debug, PartialEq)]

@@ -4,7 +4,7 @@
 //! decision.
 
 use crate::deadlock::MAX_STEPS;
-use crate::delivery::{Answer, Grant};
+use crate::delivery::{Grant, WaitResult};
 use crate::engine::{Caller, Engine, Outcome, Request, Timeout, Wait};
 use crate::keyspace::Keyspace;
 use crate::lease::{Deadline, Ttl};
@@ -188,16 +188,16 @@ impl Client for Blocked {
         self.id
     }
 
-    fn answer(self, answer: Answer) {
+    fn reply(self, answer: WaitResult) {
         let mut inbox = self.inbox.borrow_mut();
         match answer {
-            Answer::Granted(grant) => {
+            WaitResult::Granted(grant) => {
                 inbox.told.push(Delivered::Granted(self.id));
                 inbox.grants.push(grant);
             }
-            Answer::NotGranted => inbox.told.push(Delivered::NotGranted(self.id)),
-            Answer::Queued => inbox.told.push(Delivered::Queued(self.id)),
-            Answer::Refused(refusal) => inbox.refused.push((self.id, refusal)),
+            WaitResult::NotGranted => inbox.told.push(Delivered::NotGranted(self.id)),
+            WaitResult::Queued => inbox.told.push(Delivered::Queued(self.id)),
+            WaitResult::Refused(refusal) => inbox.refused.push((self.id, refusal)),
         }
     }
 }

@@ -3,7 +3,7 @@
 //! Requests and messages arrive late, twice or never. Connections close, and the server crashes and loses writes that
 //! were not in its AOF. No client may believe that its lease lasts longer than it does on the server.
 
-use crate::delivery::Answer;
+use crate::delivery::WaitResult;
 use crate::engine::{Caller, Engine, Lease, Outcome, Request, Wait};
 use crate::fence::Token;
 use crate::keyspace::Keyspace;
@@ -35,7 +35,7 @@ impl Client for Connection {
         self.0
     }
 
-    fn answer(self, _answer: Answer) {
+    fn reply(self, _answer: WaitResult) {
         unreachable!("nobody blocks")
     }
 }

@@ -145,7 +145,7 @@ impl<C: Client> WaitTable<C> {
         };
         // All locks of the request get the same token and record.
         let token = fence.mint(now.wall).ok_or(Refusal::NoTokenLeft)?;
-        let asked = entry.waiter.asked();
+        let asked = entry.waiter.as_acquire();
         let locks = entry
             .locks
             .iter()
@@ -229,7 +229,7 @@ impl<C: Client> WaitTable<C> {
                 .iter()
                 .rev()
                 .find(|other| {
-                    asked.request.is_some() && other.waiter.asked().request == asked.request
+                    asked.request.is_some() && other.waiter.as_acquire().request == asked.request
                 })
                 .map_or(0, |other| other.hold);
             let next = granted
@@ -255,7 +255,7 @@ impl<C: Client> WaitTable<C> {
                 }
                 Write::Share(deadline) => {
                     let is_repeated = granted.first().is_some_and(|first| {
-                        let first = first.waiter.asked();
+                        let first = first.waiter.as_acquire();
                         asked.request.is_some() && first.request == asked.request
                     });
                     if !is_repeated || !matches!(asked.mode, Mode::Shared { .. }) {

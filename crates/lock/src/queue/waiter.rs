@@ -1,7 +1,7 @@
 //! A waiting request, its timeouts, and how its client is notified.
 
 use crate::announcements::{CHANNEL_SUFFIX, MAX_TTL_PER_KEEP};
-use crate::delivery::Answer;
+use crate::delivery::WaitResult;
 use crate::lease::Ttl;
 use crate::name::LockName;
 use crate::quiet::MaxTtl;
@@ -40,7 +40,7 @@ pub trait Client {
     fn handle(&self) -> Self::Handle;
 
     /// Unblocks the client with this reply.
-    fn answer(self, answer: Answer);
+    fn reply(self, answer: WaitResult);
 }
 
 /// How a request waits.
@@ -155,7 +155,7 @@ pub struct Waiter<C> {
 impl<C> Waiter<C> {
     /// The requester to pass when reading the lock's state for this waiter.
     pub fn requester(&self) -> Requester<'_> {
-        self.asked().requester()
+        self.as_acquire().requester()
     }
 
     /// Returns the Pub/Sub channel on which to send this waiter its grant, or `None` if the grant must be delivered in
@@ -185,12 +185,12 @@ impl<C> Waiter<C> {
         });
         Acquire {
             ttl,
-            ..self.asked()
+            ..self.as_acquire()
         }
     }
 
     /// The request as the client sent it.
-    pub fn asked(&self) -> Acquire<'_> {
+    pub fn as_acquire(&self) -> Acquire<'_> {
         Acquire {
             owner: self.owner.as_owner(),
             ttl: self.ttl,

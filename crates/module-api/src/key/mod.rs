@@ -1,7 +1,7 @@
 //! Handles to open keys.
 //!
 //! While a key is open, opening another key or calling a command could free the value being read. So in that state,
-//! opening a key or using `call` or `answer_by` panics, which aborts the current callback.
+//! opening a key or using `call` or `call_and_reply` panics, which aborts the current callback.
 
 mod view;
 mod write;

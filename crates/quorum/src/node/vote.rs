@@ -31,7 +31,7 @@ impl<'a> Ballot<'a> {
     }
 
     /// Converts these arguments into an ordinary single-server acquire, with the attempt as its request id.
-    pub fn asked(&self) -> Acquire<'_> {
+    pub fn as_acquire(&self) -> Acquire<'_> {
         Acquire {
             owner: self.owner,
             ttl: self.ttl,
@@ -161,7 +161,7 @@ impl Memory {
             self.refuse(found, ballot, waiter);
             return Voted::Refused;
         } else if let Some(token) = fence.mint_from(found.lock, token, now) {
-            Voted::Granted(token, grant_under(token, &ballot.asked(), now))
+            Voted::Granted(token, grant_under(token, &ballot.as_acquire(), now))
         } else {
             return Voted::NoTokenLeft;
         };
@@ -238,7 +238,7 @@ impl Memory {
         }
         self.promise(found, ballot);
         fence.voted(found.lock, token, now.wall);
-        Voted::Granted(token, grant_under(token, &ballot.asked(), now.wall))
+        Voted::Granted(token, grant_under(token, &ballot.as_acquire(), now.wall))
     }
 
     /// Reserves the lock for the ballot's attempt for its `ttl` by the monotonic clock, in case the wall clock jumps.

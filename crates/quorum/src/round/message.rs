@@ -133,13 +133,13 @@ pub struct Counts {
     /// Nodes whose result is [`NodeReply::Unknown`], or that had not replied by the round's deadline.
     pub unknown: usize,
     /// Nodes whose replies are still outstanding.
-    pub unheard: usize,
+    pub outstanding: usize,
 }
 
 impl Counts {
     /// How many nodes there are.
     pub fn all(self) -> usize {
-        self.agreed + self.refused + self.failed + self.unknown + self.unheard
+        self.agreed + self.refused + self.failed + self.unknown + self.outstanding
     }
 
     /// The outcome of a renewal or release without a majority, or `None` if more replies are needed to decide.
@@ -147,13 +147,13 @@ impl Counts {
     pub(super) fn without_majority(self, nodes: Nodes, is_others: bool) -> Option<Outcome> {
         let majority = nodes.majority();
         let unclear = self.agreed + self.failed + self.unknown;
-        if unclear + self.unheard < majority {
+        if unclear + self.outstanding < majority {
             Some(if is_others {
                 Outcome::NotYours
             } else {
                 Outcome::NoLock
             })
-        } else if self.agreed + self.unheard < majority && unclear >= majority {
+        } else if self.agreed + self.outstanding < majority && unclear >= majority {
             Some(Outcome::NoQuorum(self))
         } else {
             None

@@ -319,7 +319,7 @@ impl Round {
         let majority = self.nodes.majority();
         let counts = self.counts(self.count(|member| member.granted().is_some()));
         let replied = counts.agreed + counts.refused;
-        let is_clear = replied >= majority || replied + counts.unheard < majority;
+        let is_clear = replied >= majority || replied + counts.outstanding < majority;
         if self.count(Member::may_grant) < majority && is_clear {
             self.fail(attempt)
         } else {
@@ -413,14 +413,14 @@ impl Round {
     fn counts(&self, agreed: usize) -> Counts {
         let failed = self.count(|member| *member == Member::Replied(NodeReply::Failed));
         let unknown = self.count(|member| *member == Member::Replied(NodeReply::Unknown));
-        let unheard = self.count(|member| !matches!(member, Member::Replied(_)));
-        let others = agreed + failed + unknown + unheard;
+        let outstanding = self.count(|member| !matches!(member, Member::Replied(_)));
+        let others = agreed + failed + unknown + outstanding;
         Counts {
             agreed,
             refused: self.nodes.count().saturating_sub(others),
             failed,
             unknown,
-            unheard,
+            outstanding,
         }
     }
 

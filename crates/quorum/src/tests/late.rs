@@ -192,7 +192,7 @@ impl World {
             state.links[node].0.pop_front();
             let took = (now >= sent + TIMEOUT).then(|| micros(now - sent).0);
             let latency = state.health.latency(node).expect("a node");
-            latency.heard(took, micros(now));
+            latency.record(took, micros(now));
             if let Some(took) = took {
                 latency.voted_late(took, micros(now));
             } else {

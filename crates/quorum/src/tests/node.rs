@@ -144,7 +144,7 @@ impl Node {
         let ballot = Ballot::new(owner, ttl, attempt, sender.is_shared);
         let requester = match message {
             Message::Renew { .. } | Message::Release { .. } => Requester::of(owner),
-            _ => ballot.asked().requester(),
+            _ => ballot.as_acquire().requester(),
         };
         let key = self.key.clone();
         let state = key.state(sender.owner, requester.request);
@@ -242,7 +242,7 @@ impl Node {
     fn write(&mut self, owner: u8, ballot: &Ballot<'_>, voted: Voted) -> Option<Token> {
         match voted {
             Voted::Granted(token, write) | Voted::Settled(token, write) => {
-                let request = ballot.asked().request.expect("an id");
+                let request = ballot.as_acquire().request.expect("an id");
                 self.key.grant(owner, request, token, &write);
                 Some(token)
             }
@@ -272,7 +272,7 @@ fn settled(ballot: &Ballot<'_>, token: Token, until: u32) -> Voted {
     let value = Record {
         token,
         holds: 1,
-        request: ballot.asked().request,
+        request: ballot.as_acquire().request,
         owner: ballot.owner,
     };
     let put = Put {

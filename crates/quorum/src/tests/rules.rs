@@ -367,7 +367,7 @@ fn the_reason_is_told_if_nodes_are_missing_and_not_if_they_refuse() {
         agreed: 1,
         failed: 1,
         unknown: 1,
-        unheard: 1,
+        outstanding: 1,
         ..Counts::default()
     };
     let replies = [granted(5), bad, lost, granted(5)];

@@ -162,7 +162,7 @@ fn play(key: &mut Key, fence: &mut Fence, node: &mut Node, step: &Step, now: Now
     let request = id.as_request();
     let before = key.clone();
     let state = before.state(step.owner, request);
-    assert_eq!(ballot.asked().requester().request, request);
+    assert_eq!(ballot.as_acquire().requester().request, request);
     let found = found(&state, now);
     let of_owner = before.state(step.owner, Requester::of(owner).request);
     let found_by_owner = Found {

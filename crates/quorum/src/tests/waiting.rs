@@ -602,7 +602,11 @@ impl World {
         for client in &self.clients {
             client.turn.free.contains(index).hash(&mut digest);
             if setup.are_tries {
-                let sets = [client.tie.granted, client.tie.refused, client.tie.unheard];
+                let sets = [
+                    client.tie.granted,
+                    client.tie.refused,
+                    client.tie.outstanding,
+                ];
                 sets.map(|set| set.contains(index)).hash(&mut digest);
             }
             client.to[index].hash(&mut digest);

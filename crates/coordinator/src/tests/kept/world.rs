@@ -154,7 +154,7 @@ impl World {
     pub(super) fn join(&mut self, client: Client) {
         self.clients.push(client);
         let (ttl, timeout) = (self.ttl(), Some(Timeout::Forever));
-        self.ask(self.clients.len() - 1, Task::Acquire { ttl, timeout });
+        self.submit(self.clients.len() - 1, Task::Acquire { ttl, timeout });
     }
 
     /// Lets all holders of a lock release it.
@@ -165,7 +165,7 @@ impl World {
             {
                 self.requests.retain(|_, requester| *requester != client);
                 let token = self.releases_with_token.then_some(token);
-                self.ask(client, Task::Release { token });
+                self.submit(client, Task::Release { token });
             }
         }
     }
@@ -265,7 +265,7 @@ impl World {
         Ttl::from_millis(self.ttl.cast_signed()).expect("a ttl")
     }
 
-    fn ask(&mut self, client: usize, task: Task) {
+    fn submit(&mut self, client: usize, task: Task) {
         let Client { key, is_shared, .. } = &self.clients[client];
         // Give each client of a key an owner name with a different first byte, which is how simulated nodes tell owners
         // apart. Pad the name to a realistic length, because a node reads a limited number of bytes per iteration.
@@ -280,7 +280,7 @@ impl World {
         let (number, now) = (Number(self.last_request), self.clocks());
         self.requests.insert(number, client);
         let (coordinator, _) = &mut self.coordinators[client % COORDINATORS];
-        coordinator.ask(number, job, now.monotonic, now.wall);
+        coordinator.submit(number, job, now.monotonic, now.wall);
     }
 
     fn renew(&mut self) -> Verdict {
@@ -292,7 +292,7 @@ impl World {
                 Some((_, until)) if until <= self.now => return Err(LOST),
                 Some((token, _)) => {
                     let (ttl, token) = (self.ttl(), Some(token));
-                    self.ask(client, Task::Renew { ttl, token });
+                    self.submit(client, Task::Renew { ttl, token });
                 }
                 None => {}
             }
