@@ -45,7 +45,7 @@ impl Relay {
     }
 }
 
-/// Forwards one direction of a connection until it closes.
+/// Spawns threads that forward one direction of a connection, delayed by half the round-trip time.
 fn pass(mut from: TcpStream, mut to: TcpStream, round_trip_ms: &Arc<AtomicU64>) -> io::Result<()> {
     to.set_nodelay(true)?;
     let round_trip_ms = Arc::clone(round_trip_ms);

@@ -343,9 +343,9 @@ mod tls {
                     ("quorum.tls-cert-file", String::new()),
                     ("quorum.tls-key-file", String::new()),
                 ],
-                // The nodes' certificate is not valid for the name `localhost`. In the last three cases, a file is
-                // missing or contains no certificate.
+                // The nodes' certificate is not valid for the name `localhost`.
                 &[("quorum.nodes", list("localhost"))],
+                // A file is missing or contains no certificate.
                 &[("quorum.tls-ca-cert-file", path(&dir, "missing.crt"))],
                 &[("quorum.tls-ca-cert-file", path(&dir, "names"))],
                 &[("quorum.tls-key-file", path(&dir, "missing.key"))],

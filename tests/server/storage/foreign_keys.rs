@@ -43,8 +43,7 @@ fn assert_held(server: &Server, key: &str, layout: &str, owner: &[u8], holds: i6
         -1 => assert_eq!(ttl, -1, "{info:?}"),
         at => assert!((at - latest..=at - earliest).contains(&ttl), "{info:?}"),
     }
-    // `LOCK.INFO` truncates the owner to 512 bytes, since a value written by other software can be huge and appears
-    // several times in the reply.
+    // `LOCK.INFO` truncates the owner to 512 bytes, since a value written by other software can be huge.
     let owner = owner.get(..512).unwrap_or(owner);
     let owners = vec![Reply::bulk(owner), Reply::Int(holds)];
     let grant = vec![
@@ -238,8 +237,8 @@ on_every_server! {
         assert_eq!(server.call(delete), 1_999);
         assert_held(&server, "k", "hash", b"field:0", 1);
         assert_eq!(server.call("LOCK.RELEASE k field:0"), 1);
-        // A hash also counts as a lock if its field has its own TTL. Servers without `HPEXPIRE` reject that command,
-        // and test a plain hash here.
+        // A hash also counts as a lock if its field has its own TTL. The reply to `HPEXPIRE` is ignored, since older
+        // servers lack that command.
         server.call("HSET k o 2");
         server.call("HPEXPIRE k 100000 FIELDS 1 o");
         assert_held(&server, "k", "hash", b"o", 2);

@@ -148,8 +148,8 @@ on_every_server! {
         assert!(full.exists("{k}done") && full.exists("{k}job") && !full.exists("{k}jobs"));
     }
 
-    /// At `maxmemory`, the server refuses a whole script that starts with `#!lua`, or a transaction with an empty
-    /// `SETRANGE`. SECURITY.md recommends these for scripts and transactions that would otherwise bypass the limit.
+    /// At `maxmemory`, a client can make the server refuse a script or transaction as a whole: by starting the script
+    /// with `#!lua`, or by adding a no-op `SETRANGE` to the transaction. SECURITY.md recommends both techniques.
     fn the_server_itself_refuses_a_batch_that_declares_its_writes(flavour) {
         let mut full = Full::start(flavour);
         let set = full.guard("SET {k}new v");

@@ -1,5 +1,5 @@
-//! Replication of locks, and lock commands on replicas. Only native commands are replicated, so a replica has the same
-//! keys with or without the module.
+//! Replication of locks, and lock commands on replicas. Changes to locks are replicated as native commands, so a
+//! replica stores the same locks with or without the module.
 
 use std::collections::BTreeSet;
 
@@ -11,15 +11,15 @@ use testkit::{
 
 /// Setup commands, the command under test, and the commands that it should replicate.
 ///
-/// A setup command that starts with `&` blocks. In the replicated commands, `*` matches any one word. `$token` is the
-/// token of `k`, `$next` a higher token, `$now` the time, and `$attempt` a number unique to the case.
+/// A leading `&` marks a setup command that blocks. In the replicated commands, `*` matches any one word. `$token` is
+/// the token of `k`, `$next` a higher token, `$now` the time, and `$attempt` a number unique to the case.
 type Case = (
     &'static [&'static str],
     &'static str,
     &'static [&'static str],
 );
 
-/// At least one case for each lock command that writes, followed by cases for native commands.
+/// At least one case for each write command in `COMMANDS`, followed by cases for native commands.
 const WRITES: [Case; 45] = [
     (&[], "LOCK.ACQUIRE k o 100000", &["SET k * PXAT *"]),
     (
@@ -156,7 +156,8 @@ fn fill(server: &Server, command: &str, case: usize) -> String {
             .as_int()
             .to_string(),
         "$now" => unix_millis().to_string(),
-        // Tokens are timestamps. One hour ahead is above the tokens so far, and within the day that a node accepts.
+        // Tokens are timestamps, so one that is an hour in the future exceeds those issued so far. A node accepts
+        // tokens up to a day ahead of its clock.
         "$next" => (unix_micros() + 3_600_000_000).to_string(),
         "$attempt" => (case + 1).to_string(),
         word => word.to_owned(),
@@ -309,7 +310,7 @@ on_every_server! {
                     }
                 }
                 "LOCK.HELP" | "LOCK.QUIET" => assert_eq!(reply, there),
-                // Do not compare the replies, since `LOCK.DOCTOR` gives different advice on a replica.
+                // Do not compare the replies, since `LOCK.DOCTOR` may give different advice on a replica.
                 "LOCK.DOCTOR" => assert!(!reply.items().is_empty()),
                 other => panic!("what {other} answers on a replica is not looked at"),
             }

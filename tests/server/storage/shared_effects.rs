@@ -106,7 +106,7 @@ fn in_transaction(mut commands: Vec<String>) -> Vec<String> {
     commands
 }
 
-/// The names of events on `k`.
+/// Returns the name of each event, and asserts that its key is `k` in database 0.
 fn names(events: &[Words]) -> Vec<String> {
     let name = |event: &Words| {
         assert!(event.matches("0 * k"), "{event}");
@@ -121,7 +121,7 @@ fn deletion_of_expired(flavour: Flavour) -> String {
     format!("{command} k")
 }
 
-/// Records the replicated commands and keyspace events for `k`.
+/// Records a server's replicated commands and keyspace events.
 struct Onlooker<'s> {
     server: &'s Server,
     stream: ReplicationStream,

@@ -59,7 +59,7 @@ on_every_server! {
         let migrate = format!("MIGRATE 127.0.0.1 {} job 0 5000", target.port());
         assert_eq!(source.call(migrate), "OK");
 
-        // The reply must be a standard redirect, since few clients retry after any other error.
+        // The reply must be a standard redirect, so that cluster clients follow it automatically.
         let told = waiter.read();
         assert_eq!(told, Reply::Error(format!("ASK {slot} 127.0.0.1:{}", target.port())));
         source.wait_for_blocked(0);
@@ -115,7 +115,7 @@ on_every_server! {
 
     /// Owner `a` releases the lock `x`, which is granted to the waiter `b`. The connection of `b` is killed before it
     /// gets the reply, so the module must undo the grant. This must work even if the next lock command is for another
-    /// slot, although the module cannot read `x` during such a command.
+    /// slot. On newer servers, the module cannot read `x` during such a command.
     fn a_grant_that_reaches_nobody_is_passed_on_whatever_command_comes_next(flavour) {
         let server = whole_cluster(flavour);
         let mut other = server.raw();
@@ -179,9 +179,9 @@ on_every_server! {
             server.raw().pipeline(down);
             wait_until("the cluster is down", || is("cluster_state:fail"));
 
-            // Use the third waiter as an alarm. When its 500 ms timeout fires, the two 200 ms leases have expired, and
-            // the module's timer has had the chance to wrongly grant those locks. Some servers instead unblock all
-            // clients with `CLUSTERDOWN` as soon as the cluster goes down.
+            // Wait for the third waiter's 500 ms timeout. By then the two 200 ms leases have expired, and the module's
+            // timer has had the chance to wrongly grant those locks. Some servers end the wait early with
+            // `CLUSTERDOWN`.
             let reply = waiters[2].read();
             assert!(reply.is_nil() || reply.error_code() == Some("CLUSTERDOWN"), "{reply:?}");
             assert_eq!(server.info_number("lock", "lock_handovers"), 0, "{settings}");
@@ -221,8 +221,7 @@ on_every_server! {
         assert_eq!(replies[2], 1);
         assert_eq!(several.read().error_code(), Some("TRYAGAIN"));
         assert!(single.read().as_int() > 0);
-        // The retry names one key that has moved and one that has not, which normally gives `TRYAGAIN`. Some servers
-        // check only the first key, and redirect with `ASK` instead.
+        // The source must not serve a retry either, since `{t}x` has moved.
         let again = several.call("LOCK.MACQUIRE 2 {t}x {t}y waiter 600000 BLOCK 0");
         assert!(matches!(again.error_code(), Some("ASK" | "TRYAGAIN")), "{again:?}");
         assert_eq!(source.call("LOCK.INFO {t}y").field("owners").items()[0], "other");
