@@ -109,7 +109,7 @@ fn fits(name: &[u8], reply: &Reply) -> bool {
                 || matches!(reply, Reply::Array(items) if items.first().is_some_and(is_positive))
         }
         b"LOCK.RELEASE" | b"LOCK.RENEW" => is_verdict(reply),
-        // A client that is unblocked while it waits for the quorum gets nil.
+        // The reply is nil if `CLIENT UNBLOCK ... TIMEOUT` interrupts the wait for the quorum.
         b"LOCK.QRELEASE" => is_verdict(reply) || reply.is_nil(),
         b"LOCK.MRELEASE" | b"LOCK.MRENEW" => {
             matches!(reply, Reply::Array(items) if items.iter().all(is_verdict))

@@ -312,7 +312,7 @@ enum Word {
     Is(Vec<u8>),
     /// The `CLIENT ID` of the connection with this index.
     ClientId(usize),
-    /// The last token seen for this key.
+    /// The latest token recorded for this key, or an arbitrary one if there is none.
     Token(Vec<u8>),
     /// The Unix time this many milliseconds after sending.
     Soon(i64),
@@ -415,7 +415,7 @@ impl Grammar {
         commands
     }
 
-    /// Generates two random commands between setting `maxmemory` to 1 and back to 0, to cause `OOM` errors or eviction.
+    /// Generates two random commands with `maxmemory` temporarily set to 1 byte, to cause `OOM` errors or eviction.
     fn out_of_memory(&mut self, random: &mut Random) -> [Command; 4] {
         let set = |value: &[u8]| Command::of(&[b"CONFIG", b"SET", b"maxmemory", value]);
         [
@@ -480,8 +480,8 @@ impl Grammar {
         if matches!(template, "FLUSHDB" | "FLUSHALL") {
             return self.flavour.is("redis-8.0") && !self.pauses && may_block;
         }
-        // Redis 7.0 sends no reply to a client if `CLIENT UNBLOCK ... TIMEOUT` and the module both unblock it in the
-        // same event loop iteration.
+        // Redis 7.0 sends a waiter no reply if `CLIENT UNBLOCK ... TIMEOUT` follows its grant in the same event loop
+        // iteration.
         let is_lost = self.flavour.is("redis-7.0") && template.ends_with("TIMEOUT");
         template.starts_with("CLIENT UNBLOCK") && (self.pauses || is_lost)
     }

@@ -1,7 +1,7 @@
 //! The history of a run: the server's replication stream and each client's replies.
 //!
-//! The stream gives a total order of events. A grant appears as a `SET` or `ZADD` with its token and deadline. The end
-//! of a hold appears as a `DEL`, `UNLINK` or `ZREM`, or as a `SET` with a lower hold count or the next holder's token.
+//! The stream gives a total order of events. A grant appears as a `SET` or `ZADD` with its token and deadline. A
+//! release appears as a `DEL`, `UNLINK` or `ZREM`, or as a `SET` with a lower hold count or the next holder's token.
 //!
 //! To locate a request in the stream, the client sends a `PUBLISH` with the request's number directly before it, in the
 //! same pipeline. The server runs the two commands back to back, and replicates the `PUBLISH`. A non-blocking request
@@ -72,13 +72,13 @@ pub(super) enum Kind {
 pub(super) enum Outcome {
     /// No reply yet.
     Open,
-    /// The connection closed before the reply.
+    /// The connection closed before the client had read the replies to this request's pipeline.
     Gone,
     /// The locks were granted with this token.
     Granted(i64),
     /// The reply was 0: the `QUEUE` request is waiting in the queue.
     Queued,
-    /// The locks were not granted.
+    /// The reply to an acquire was nil.
     Nil,
     /// An error with this code.
     Error(String),
@@ -110,7 +110,7 @@ pub(super) struct Op {
     pub(super) owner: String,
     pub(super) keys: Vec<usize>,
     pub(super) kind: Kind,
-    /// The request id, if the operation can be retried. A release uses the id of its acquire.
+    /// The request id, if `owner` uses the connection pool. A release uses the id of its acquire.
     pub(super) request: Option<usize>,
     /// The token or request id that a release specifies, if any.
     pub(super) ends: Option<Named>,
@@ -120,12 +120,12 @@ pub(super) struct Op {
     pub(super) took: i64,
     pub(super) outcome: Outcome,
     /// The index of the last time mark (see [`MARK`]) at which this blocking request had certainly neither timed out
-    /// nor lost its connection.
+    /// nor lost its connection. Not set for pooled connections.
     pub(super) stayed: Option<usize>,
     /// Set if the test unblocked or killed the client during this request. Contains the index of the operation that did
     /// so, and how: `ERROR` or `TIMEOUT` for `CLIENT UNBLOCK`, or `KILL`. Not set for pooled connections.
     pub(super) sent_away: Option<(usize, &'static str)>,
-    /// Whether `LOCK.QUEUE` ever listed this request.
+    /// Whether this operation appears in a queue of any `Snapshot`.
     pub(super) was_seen: bool,
 }
 
@@ -213,8 +213,8 @@ pub(super) struct Event {
 pub(super) struct Snapshot {
     pub(super) mark: usize,
     pub(super) queues: [Vec<usize>; KEYS.len()],
-    /// Whether the server had settled when the snapshot was taken. If so, every waiter that could get its lock must
-    /// already have been granted it.
+    /// Whether `Run::rest` took this snapshot and found that the server had settled. If so, every waiter that could get
+    /// its lock must already have been granted it.
     pub(super) is_quiet: bool,
 }
 

@@ -25,8 +25,8 @@ const CHANNEL: &str = "history.grants";
 /// time, since its queue entry would hold up other waiters for too long.
 const KEEP: i64 = 1_000;
 
-/// The longest time for which the test holds back a duplicate request. The server remembers finished requests for
-/// longer, so it must still recognise the duplicate.
+/// The age at which a delayed duplicate is discarded instead of sent. It is well below the 30 seconds for which the
+/// server remembers a granted `REQID`.
 const OLDEST: Duration = Duration::from_secs(10);
 
 /// A pooled connection.
@@ -305,8 +305,8 @@ impl Run<'_> {
         if self.history.ops[*last].request <= Some(letter.request) {
             *last = op;
         }
-        // `Run::rest` waits for the server to undo grants whose token was never delivered, except for the owners in
-        // `unsure`. Add this owner, since a `QUEUE` request can validly hold a lock before it fetches the token.
+        // A `QUEUE` request can hold a lock before its client fetches the token. Tell `Run::rest` not to wait for this
+        // owner to receive its token.
         self.unsure.insert(owner.clone());
         let command = format!(
             "{} {}",
