@@ -888,8 +888,8 @@ on_every_server! {
         // Use a key with two million `|` characters. `LOCK.GUARD` must not look this argument up as a possible
         // subcommand, because `COMMAND INFO` would split it at each `|` and stall the server.
         let bars = tagged(&vec![b'|'; 2_000_000]);
-        let set = vec![b"SET".to_vec(), bars.clone(), b"v".to_vec()];
-        assert_eq!(server.call(guard("lock", token, set)), "OK");
+        let set = vec![b"SETNX".to_vec(), bars.clone(), b"v".to_vec()];
+        assert_eq!(server.call(guard("lock", token, set)), 1);
         assert_eq!(server.call(("GET", &bars)), "v");
         let mut push = vec!["RPUSH".to_owned(), "{lock}list".to_owned()];
         push.extend((0..10_000).map(|number| number.to_string()));

@@ -47,6 +47,7 @@ on_every_server! {
     fn a_node_rejects_probes_with_known_errors(flavour) {
         let server = Server::start(flavour);
         assert_says(&server.call("LOCK.QEXTEND k a 0"), "ERR", "ERR ttl ");
+        assert_says(&server.call("LOCK.QVOTE lock.quorum status 0 0 0"), "ERR", "ERR ttl ");
         assert_says(&server.call("LOCK.NODE VOTE"), "ERR", "ERR wrong number of arguments");
     }
 
