@@ -4,7 +4,7 @@ use crate::support::{Expect, Wrapper, redis_lock};
 use nix::sys::signal::Signal;
 use testkit::{Quorum, Server, on_servers, unix_millis, wait_until};
 
-/// A job that never exits. It prints its token and then the time in a loop. On TERM, it only prints `stopping`.
+/// A job that hangs. It prints its token, then keeps printing the time. On TERM, it prints `stopping` and continues.
 const HANGS: &str =
     "trap 'echo stopping' TERM; echo $LOCK_TOKEN; while :; do date +%s%3N; sleep 0.05; done";
 

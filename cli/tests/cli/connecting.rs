@@ -34,7 +34,7 @@ fn use_every_subcommand(primary: &Server, connect: impl Fn(&str) -> Command) {
             assert!(text.contains("stuck"), "{text}");
         }
     }
-    // The doctor exits with 1, because test servers have no persistence.
+    // The doctor exits with 1, because these servers are not configured to keep locks safe in a crash.
     let report = by("operator", "doctor --json").json(1);
     assert!(
         report["nodes"]
@@ -53,8 +53,8 @@ fn use_every_subcommand(primary: &Server, connect: impl Fn(&str) -> Command) {
     }
 }
 
-/// Runs `redis-lock failover` while a job holds a lock. Asserts that the job keeps the lock, and releases it on the new
-/// primary.
+/// Runs `redis-lock failover` while a job holds a lock. Asserts that `new` becomes the primary and has the lock, and
+/// that the lock is released when the job ends.
 fn fail_over_under_a_job(new: &Server, connect: impl Fn(&str) -> Command) {
     let mut holder = Wrapper::holding(connect("run --ttl 10m job:1 --").envs(login("job")));
     connect("failover --timeout 30s")

@@ -1,5 +1,5 @@
-//! Tests `redis-lock doctor` on deployments with several servers. The tests in `tests/runbooks` also apply its advice,
-//! in every kind of deployment.
+//! Tests `redis-lock doctor` on deployments with several servers. `tests/runbooks/advice.py` checks that following the
+//! doctor's advice works.
 
 #[path = "../../../tests/server/quorum/relay.rs"]
 mod relay;

@@ -26,8 +26,8 @@ const READY: Duration = Duration::from_secs(20);
 
 /// A running server. Dropping it kills the process and removes its directory.
 ///
-/// If the server no longer replies when it is dropped, the test fails. The end of the server's log is printed in that
-/// case, and also if the test is already panicking.
+/// If the server no longer replies when it is dropped, the test fails. An excerpt of the server's log is printed in
+/// that case, and also if the test is already panicking.
 pub struct Server {
     // Dropping `follower` compares the replica's data with this server's, which must still be running. So this field is
     // declared, and therefore dropped, before `process`.
@@ -35,7 +35,7 @@ pub struct Server {
     // Declared before `home`, so that on drop the process ends before its directory is removed.
     process: Process,
     home: Home,
-    /// The connection of [`Server::call`].
+    /// The connection that [`Server::call`] uses.
     connection: Mutex<Raw>,
 }
 

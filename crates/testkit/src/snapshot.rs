@@ -80,7 +80,7 @@ impl Entry {
         let value = match value {
             Reply::Bulk(bytes) => Words(vec![bytes]),
             Reply::Array(_) => value.to_words(),
-            // The key expired before its value was read.
+            // The key expired or was changed while it was being read.
             _ => return None,
         };
         let value = match kind.as_str() {

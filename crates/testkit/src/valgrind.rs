@@ -1,7 +1,7 @@
 //! Runs servers under Valgrind to find memory errors in the module.
 //!
-//! `REDIS_LOCK_VALGRIND=1` enables this for every server. Errors without a module frame are ignored. Errors of the
-//! server itself that occur during a module call are listed in `valgrind.supp`, with reasons.
+//! Set `REDIS_LOCK_VALGRIND=1` to run each `Server` this way. An error is ignored unless its stack trace includes the
+//! module. `valgrind.supp` suppresses known reports from code that the module calls, and gives the reasons.
 
 use std::env;
 use std::fs;
@@ -15,7 +15,7 @@ pub(super) fn is_on() -> bool {
     env::var_os("REDIS_LOCK_VALGRIND").is_some_and(|value| value == "1")
 }
 
-/// The command that runs `binary` under Valgrind, with one report per process in `dir`. Errors do not affect the exit
+/// Returns a command that runs `binary` under Valgrind and writes the report to `dir`. Errors do not affect the exit
 /// status, since the server's own leaks must not fail a test.
 pub(super) fn command(binary: &Path, dir: &Path) -> Command {
     let mut command = Command::new("valgrind");
@@ -24,7 +24,7 @@ pub(super) fn command(binary: &Path, dir: &Path) -> Command {
         .arg("--errors-for-leak-kinds=definite")
         .arg("--show-leak-kinds=definite")
         .arg(format!("--suppressions={SUPPRESSIONS}"))
-        // A child forked for a snapshot has nothing new to report.
+        // Keep forked children, such as those that write snapshots, from repeating the parent's leaks.
         .arg("--child-silent-after-fork=yes")
         // Keep symbols, so that the module's stack frames have names even after it was unloaded.
         .arg("--keep-debuginfo=yes")

@@ -15,14 +15,14 @@ pub const HALTS: [(&str, &str); 2] = [
     ),
 ];
 
-/// Queues a new client for `k` as `owner`, without a timeout.
+/// Opens a connection and sends a blocking request for `k` as `owner`, without a timeout. See `wait_in`.
 pub fn waiter(server: &Server, owner: &str) -> Raw {
     let mut client = server.raw();
     wait_in(server, &mut client, owner, 0);
     client
 }
 
-/// Sends a blocking request for `k`, and waits until it is queued or has a reply.
+/// Sends a blocking request for `k`, and waits until `owner` appears in the queue or `client` has a reply.
 pub fn wait_in(server: &Server, client: &mut Raw, owner: &str, timeout: i64) {
     client.send(("LOCK.ACQUIRE", "k", owner, LONG, "BLOCK", timeout));
     wait_until("the client to wait", || {
@@ -52,8 +52,8 @@ pub fn granted(server: &Server, client: &mut Raw, owner: &str) -> i64 {
         owners.len() == 2 && owners[0] == owner && owners[1] == 1,
         "{info:?}"
     );
-    // The lease must start when the lock is granted, not when it was requested. The token is the time of the grant in
-    // microseconds, so the key must expire `LONG` ms after that time.
+    // The lease must start when the lock is granted, not when it was requested. In these tests, the token is the time
+    // of the grant in microseconds, so the key must expire `LONG` ms after that time.
     assert_eq!(server.call("PEXPIRETIME k"), token / 1_000 + LONG);
     token
 }

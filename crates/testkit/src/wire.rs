@@ -63,7 +63,7 @@ impl Write for Wire {
     }
 }
 
-/// Whether servers and tests speak TLS.
+/// Whether the harness uses TLS for its connections to servers.
 pub(super) fn is_encrypted() -> bool {
     env::var_os("REDIS_LOCK_TLS").is_some()
 }
@@ -100,7 +100,7 @@ fn certificate(name: &str) -> String {
     CERTIFICATES.join(name).display().to_string()
 }
 
-/// The directory with the TLS certificate that all test servers of this run share.
+/// The directory with the CA, certificate and key that are used when `REDIS_LOCK_TLS` is set.
 static CERTIFICATES: LazyLock<PathBuf> = LazyLock::new(|| {
     let dir = crate::paths::scratch();
     certify(&dir, "tests");
@@ -114,7 +114,7 @@ static TRUST: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| {
         .add(authority.expect("the certificate of an authority"))
         .expect("an authority");
     // Use TLS 1.2. With 1.3, the server sends session tickets after the handshake. A client that closes without reading
-    // them resets the connection, which discards its last request.
+    // them resets the connection, and the server may then miss the client's last request.
     let config = ClientConfig::builder_with_protocol_versions(&[&TLS12]);
     let config = config.with_root_certificates(roots);
     Arc::new(config.with_no_client_auth())

@@ -8,7 +8,7 @@ use super::words::Words;
 
 /// Observes a server's data, replication stream and keyspace events.
 ///
-/// No key may expire during the observation.
+/// Tests must not let a key expire during the observation, since that would count as a side effect.
 pub struct Witness<'s> {
     server: &'s Server,
     stored: Snapshot,
@@ -50,7 +50,7 @@ impl Witness<'_> {
         assert_eq!(self.server.snapshot(), self.stored, "the keys after {what}");
     }
 
-    /// The replicated commands and keyspace events since the previous check.
+    /// Returns the replicated writes and the keyspace events since the previous check.
     pub fn saw(&mut self) -> (Vec<Words>, Vec<Words>) {
         let replicated = self.stream.writes(self.server);
         self.stored = self.server.snapshot();

@@ -5,7 +5,7 @@ use std::ops::Deref;
 
 /// The name and the arguments of a command, or another short list of byte strings.
 ///
-/// It is printed as space-separated words, and can be compared with a string in that form:
+/// It is printed as space-separated words. It can be compared with a string, which is split at whitespace:
 /// `assert_eq!(command, "SET k v")`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Words(pub Vec<Vec<u8>>);
