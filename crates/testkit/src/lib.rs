@@ -1,14 +1,14 @@
 //! The harness for tests against real Redis and Valkey servers.
 //!
-//! A test is declared with [`on_every_server`], which runs it once per [`Flavour`]. It starts a [`Server`], a process
-//! with its own directory and port that is killed on drop. [`Server::call`] encodes a command as [`Words`], sends it on
-//! a [`Raw`] connection, and returns a [`Reply`] with its exact RESP type. Tests wait for conditions with
-//! [`wait_until`] and [`wait_for`] instead of sleeping.
+//! A test is declared with [`on_every_server`], which runs it once per supported [`Flavour`]. The test starts a
+//! [`Server`], a process with its own directory and port that is killed on drop. [`Server::call`] encodes a command as
+//! [`Words`], sends it on a [`Raw`] connection, and returns a [`Reply`] with its exact RESP type. Tests wait for
+//! conditions with [`wait_until`] and [`wait_for`] instead of sleeping.
 //!
 //! To observe a server:
 //!
 //! - [`Server::replication_stream`], [`Server::aof_commands`], [`Server::events`] and [`Server::snapshot`] show what a
-//!   command wrote. [`Server::witness`] asserts that it wrote nothing.
+//!   command wrote. [`Server::witness`] returns an observer that can assert that nothing was written.
 //! - [`Server::leased`] checks the length of a lease.
 //! - `Server::timers` lists the server's `timerfd` timers, on Linux.
 //!
@@ -17,7 +17,7 @@
 //! - [`Quorum`], [`Sentinels`] and [`Cluster`] manage groups of servers. [`Server::move_slot_at_once`] migrates a slot.
 //! - [`Server::pause`] suspends a server, and [`Proxy`] partitions the network.
 //! - [`SetClock`] fakes the wall clock, and [`SilentResolver`] fakes DNS.
-//! - [`Server::load_neighbour`] loads another module that handles the same keyspace events.
+//! - [`Server::load_neighbour`] loads another module that reads and deletes keys in response to keyspace events.
 //!
 //! Environment variables can change how test servers are started. For example:
 //!

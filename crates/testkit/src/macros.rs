@@ -13,7 +13,7 @@
 /// ```
 ///
 /// The parameter is a [`Flavour`](crate::Flavour). The optional `needs(...)` names what the test requires of its
-/// server. CONTRIBUTING.md lists the possible values. These values and the server version become part of the test name,
+/// server. CONTRIBUTING.md lists the possible values. The needs and the server version become part of the test name,
 /// by which `scripts/test` selects tests: `a_lock_stays_in_its_database::needs::databases::redis_8_8_0`.
 #[macro_export]
 macro_rules! on_every_server {

@@ -12,7 +12,7 @@ use crate::paths::scratch;
 /// Returns the path of the lock module: the value of `REDIS_LOCK_MODULE`, or else the library that cargo built in the
 /// same profile as the tests.
 ///
-/// If that path would need quotes in a configuration file, copies the library to a plain path and returns that.
+/// If that path might need quotes in a configuration file, copies the library to a plain path and returns that.
 /// `CONFIG REWRITE` drops the quotes from `loadmodule`, so a server could not restart with the original path.
 pub fn module_path() -> PathBuf {
     static COPY: OnceLock<PathBuf> = OnceLock::new();

@@ -15,7 +15,7 @@ use super::words::ToWords;
 /// The reply timeout of each readiness probe during startup.
 const PROBE: Duration = Duration::from_millis(500);
 
-/// How many lines of the server's log are printed when a test fails.
+/// The maximum number of lines of the server's log to print when a test fails.
 const LOG_LINES: usize = 200;
 
 /// The process of a server.

@@ -79,15 +79,15 @@ impl Proxy {
         self.network.server.store(server, Ordering::Relaxed);
     }
 
-    /// Holds back all data to the replica that listens on port `replica`. The replica's acknowledgements still arrive,
-    /// so the primary counts it as healthy.
+    /// Holds back all data to the replica that announces `replica` as its port. The replica's acknowledgements still
+    /// arrive, so the primary counts it as healthy.
     pub fn hold_back_from(&self, replica: u16) {
         self.change(|held| {
             held.replicas.insert(replica);
         });
     }
 
-    /// Holds back all traffic through the proxy, except that of `replicas`.
+    /// Holds back all traffic through the proxy, except that of the replicas that announce these ports.
     pub fn cut_off_from_all_but(&self, replicas: &[u16]) {
         let replicas = replicas.iter().copied().collect();
         self.change(|held| held.all_but = Some(replicas));

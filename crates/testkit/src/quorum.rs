@@ -11,7 +11,8 @@ use super::flavour::Flavour;
 use super::server::{Server, Stopped};
 use super::wait::wait_until;
 
-/// Servers that form a quorum. Each is both a node, which votes, and a coordinator, which collects votes for clients.
+/// Servers that form a quorum. By default, each is both a node, which votes, and a coordinator, which collects votes
+/// for clients.
 ///
 /// A coordinator waits up to one minute for a node, while a test normally waits only ten seconds for a reply. So if a
 /// test suspends a node and still gets a reply, the coordinator did not wait for that node. Tests that need a node to

@@ -57,7 +57,7 @@ pub fn wait_free(nodes: &[Server]) {
     });
 }
 
-/// Waits until exactly `clients` requests are in progress on a coordinator.
+/// Waits until the number of clients blocked on this coordinator equals `clients`.
 pub fn wait_asking(node: &Server, clients: u64) {
     wait_until("the requests to be under way", || {
         node.info_number("quorum", "quorum_waiting") == clients

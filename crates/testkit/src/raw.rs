@@ -98,7 +98,7 @@ impl Raw {
         self.call("CLIENT ID").as_int()
     }
 
-    /// Whether a read would return at once, with data or with the end of the stream.
+    /// Whether data is waiting to be read, or the connection has closed or failed.
     ///
     /// Tests use this to show that a command is blocked: it still has no reply after a later command on another
     /// connection has completed.

@@ -6,8 +6,7 @@ use super::raw::Raw;
 use super::server::Server;
 use super::words::Words;
 
-/// The channel on which `until_marker` publishes a message to mark the current end of the replication stream. It has no
-/// subscribers.
+/// The channel on which `until_marker` publishes a message to mark the current end of the replication stream.
 const MARKS: &str = "harness.marks";
 
 /// A fake replica that exposes the commands that it receives.
@@ -44,8 +43,8 @@ impl ReplicationStream {
     /// Returns all replicated commands that have not been read yet, including `SELECT` and `PING`.
     ///
     /// To know where to stop reading, makes the server replicate a marker command that changes no key. The marker is
-    /// normally a `PUBLISH`. A cluster does not replicate `PUBLISH`, so there it is the `REPLCONF GETACK` that `WAIT`
-    /// triggers.
+    /// normally a `PUBLISH`. A cluster does not replicate `PUBLISH`, so the one-node cluster of `REDIS_LOCK_CLUSTER`
+    /// uses the `REPLCONF GETACK` that `WAIT` triggers.
     pub fn until_marker(&mut self, server: &Server) -> Vec<Words> {
         self.marks += 1;
         let mut mark = format!("PUBLISH {MARKS} {}", self.marks);

@@ -30,7 +30,7 @@ const UNHURRIED: u32 = 600_000;
 const PING_PERIOD: u32 = 400;
 
 /// Sentinel's `failover-timeout` in milliseconds. It must be long enough for a failover to finish. Otherwise Sentinel
-/// starts another failover after twice this time, and could promote a second replica.
+/// may start another failover after twice this time, and promote a second replica.
 const FAILOVER_TIMEOUT: u32 = 3_000;
 
 /// How long to wait for the Sentinels to reach an expected state. If they fail to elect a leader, they pause before
@@ -43,7 +43,7 @@ const REST: Duration = Duration::from_millis(20);
 const LOG: &str = "sentinel.log";
 
 /// Polls until `done` returns true, and panics after `LIMIT`. Polls less often than the crate's general `wait_until`,
-/// since each check opens several connections.
+/// since the checks open a new connection for each command.
 fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
     let outcome = wait_at_most(LIMIT, || {
         let is_done = done();
@@ -70,7 +70,7 @@ impl Sentinels {
 
     /// Sets `down-after-milliseconds` to `ms`, which must exceed `PING_PERIOD`. When a replica is promoted, its
     /// connections are closed, and a Sentinel can take `PING_PERIOD` to reconnect. With a smaller `ms`, the Sentinel
-    /// would declare the new primary down in that gap.
+    /// could declare the new primary down in that gap.
     pub fn find_down_after(&self, ms: u32) {
         self.set("down-after-milliseconds", ms);
     }
@@ -115,8 +115,7 @@ impl Sentinels {
             let flags = seen.field("flags").as_text();
             if is_old && !flags.contains("failover_in_progress") {
                 // The primary is unchanged and no failover is running, so request one. This may take several tries:
-                // Sentinel refuses while its previous failover is in progress, and aborts if its information about the
-                // replicas is stale.
+                // Sentinel refuses or aborts a failover if its information about the replicas is stale.
                 self.0[0].call(command);
             }
             !is_old
@@ -143,7 +142,7 @@ impl Sentinels {
     }
 }
 
-/// Sends a command on a new connection, since Sentinel disconnects all clients when it changes a server's role.
+/// Sends a command on a new connection, since Sentinel disconnects clients when it changes a server's role.
 fn ask(port: u16, command: &str) -> io::Result<Reply> {
     let mut connection = Raw::connect(port)?;
     connection.try_send(&command.to_words())?;
