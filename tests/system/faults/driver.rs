@@ -1,9 +1,9 @@
 //! Drives many clients from one thread.
 //!
 //! Each client is one owner with at most one request in flight. When a client loses a connection or is forced to
-//! disconnect, its owner is *dead* and the client continues as a new owner. A dead owner's locks stay held until they
-//! expire or the *caretaker* releases them. The caretaker is an extra client that also inspects holders and queues,
-//! deletes locks, and disconnects clients.
+//! disconnect, its owner is *dead* and the client continues as a new owner. An extra client, the *caretaker*, releases
+//! the locks that dead owners leave behind. It also inspects holders and queues, deletes locks, and disconnects
+//! clients.
 
 use std::fmt::Write;
 use std::io;
@@ -27,13 +27,13 @@ const FIRST_SHARED: usize = LOCKS - 4;
 /// The `LIMIT` argument of requests that use a lock as a semaphore.
 const LIMIT: usize = 3;
 
-/// How long a client backs off when its server is unavailable.
+/// How long a client pauses before it reconnects, in nanoseconds.
 const REST: u64 = 3 * MS;
 
 /// How long a client backs off after `QUIET` or `NOREPLICAS`.
 const LONG_REST: u64 = 500 * MS;
 
-/// The minimum interval between requests of the caretaker, the client that inspects locks and cleans up.
+/// The interval between two actions of the caretaker, the client that inspects locks and cleans up.
 const ROUND: u64 = MS / 2;
 
 /// How long `Driver::drain` waits for the clients to finish their requests and release their locks.
@@ -44,7 +44,7 @@ const DRAIN: u64 = 60_000 * MS;
 pub(super) struct Manners {
     /// The error codes that the scenario's faults may cause.
     pub(super) errors: &'static [&'static str],
-    /// Whether the locks are spread over a cluster, which rules out multi-key requests.
+    /// Whether the locks are spread over the slots of a cluster. If so, clients send no multi-key requests.
     pub(super) is_cluster: bool,
 }
 
@@ -123,8 +123,8 @@ pub(super) struct Driver<'a> {
     /// Descriptions of unexpected replies. Any entry fails the test.
     odd: Vec<String>,
     is_draining: bool,
-    /// The number of locks in a row that were found free while all clients were idle. `drain` ends when it reaches
-    /// `LOCKS`.
+    /// How many locks in a row `drain` has found free while the competing clients were idle. Draining is complete when
+    /// this reaches `LOCKS`.
     found_free: usize,
     /// A counter that selects the next lock to inspect, modulo `LOCKS`.
     next_look: usize,
@@ -189,7 +189,7 @@ impl<'a> Driver<'a> {
         self.stage.count_done(self.history.ops.len() - before);
     }
 
-    /// The number of requests recorded since the last `drain`.
+    /// The number of operations added to the history since the last `drain`.
     pub(super) fn done(&self) -> usize {
         self.history.ops.len()
     }
@@ -357,8 +357,8 @@ impl<'a> Driver<'a> {
     ) -> (Request, String) {
         let client = &self.clients[index];
         let owner = owner_name(client.owner);
-        // Deadlock detection does not cover `LIMIT` requests, or cycles that span cluster nodes. So a request that
-        // could be part of such a deadlock needs a timeout.
+        // Deadlock detection misses cycles that involve a wait for a `LIMIT` permit, or that span cluster nodes. So a
+        // request that could be part of such a cycle needs a timeout.
         let is_bounded =
             matches!(mode, Mode::Limit(_)) || self.manners.is_cluster && !client.holds.is_empty();
         let ttl = self.ttl();
@@ -612,7 +612,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Records an error reply, and follows the redirect or backs off as needed.
+    /// Handles an error reply, and follows the redirect or backs off as needed.
     fn take_error(&mut self, index: usize, pending: Pending, returned: u64, reply: &Reply) {
         let code = reply.error_code().unwrap_or_default();
         let is_known = matches!(code, "DEADLOCK") || self.manners.errors.contains(&code);

@@ -31,7 +31,7 @@ pub(super) const NEVER: u64 = u64::MAX;
 pub(super) enum Mode {
     Exclusive,
     Shared,
-    /// Shared among at most this many holders.
+    /// Shared, and granted only while the lock has fewer than this many holders.
     Limit(usize),
 }
 
@@ -41,7 +41,7 @@ pub(super) enum Kind {
         mode: Mode,
         /// Whether the command is `LOCK.RACQUIRE`, which lets a holder acquire its lock again.
         is_reentrant: bool,
-        /// The requested lease in milliseconds.
+        /// The lease that the client can rely on, in milliseconds.
         ttl: u64,
         /// The `BLOCK` timeout in milliseconds. 0 means no timeout.
         block: Option<u64>,
@@ -60,8 +60,8 @@ pub(super) enum Kind {
     /// The final retry of an acquire, whose reply delivered the token. This retry restarts the lease.
     Claim {
         ttl: u64,
-        /// Whether the grant may have come from another server. The retry shortens the lease to `ttl` only on the
-        /// server that made the grant.
+        /// Whether the grant may have come from another server. If so, the lease may stay longer than `ttl`, because a
+        /// retry can shorten it only on the server that made the grant.
         is_inherited: bool,
     },
     /// A `PING` on the connection that requested `WATCHDOG`. The holder assumes that it has the lock while that
@@ -81,18 +81,18 @@ pub(super) enum Kind {
 pub(super) enum Outcome {
     /// The connection closed before the reply, so the request may or may not have run.
     Unknown,
-    /// No reply ever arrived, although the server was up.
+    /// The test gave up waiting for the reply while the connection was still open.
     Open,
     /// The lock was granted with this token.
     Granted(i64),
     /// The lock was not granted.
     Nil,
-    /// The reply to a release or renewal: 1 for success, and 0 or -1 if the owner did not hold the lock. Other requests
-    /// of a holder, such as `LOCK.GUARD`, use 1 for success and 0 for a lock that was not held.
+    /// The status of a request that needs a hold, such as a release or renewal: 1 for success, and 0 or -1 if the owner
+    /// did not hold the lock.
     Answer(i64),
     /// The value of a counter, or the length of a lease.
     Value(i64),
-    /// The request failed. The checker assumes that it had no effect.
+    /// The request failed with an error or an unexpected reply.
     Refused,
 }
 
@@ -135,16 +135,15 @@ pub(super) struct Leap {
     pub(super) by: u64,
 }
 
-/// A period whose writes a failover may have lost. Unlike after a [`Break`], the affected owners still count as
-/// holders, so their locks must not be granted to others.
+/// A period whose writes a failover may have lost. Unlike a [`Break`], it does not end holds: the checker still counts
+/// the owner of a lost grant as a holder.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Loss {
     pub(super) from: u64,
     pub(super) to: u64,
 }
 
-/// The requests, queue observations and faults that a test recorded. Each owner's requests are in the order in which
-/// they were sent.
+/// The requests, queue observations and faults that a test recorded. The checker replays `ops` in order.
 #[derive(Clone, Debug, Default)]
 pub(super) struct History {
     pub(super) ops: Vec<Op>,

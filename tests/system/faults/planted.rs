@@ -309,7 +309,8 @@ fn a_client_that_comes_later_and_is_granted_before_those_in_the_queue() {
     wrong.wait(2, (2, 30), Outcome::Granted(12));
     wrong.look(10, &[2]).alone(3, 21, 11).release(3, 23, 1);
     assert_eq!(wrong.rules(), [Rule::Order]);
-    // Owner 2 times out here, so granting the lock to the later owner 3 does not violate the order.
+    // Here owner 2 never gets the lock. It may have left the queue before the grant to owner 3, so the checker must
+    // report nothing.
     let mut right = script();
     right.alone(1, 0, 10).release(1, 20, 1);
     right.wait(2, (2, 30), Outcome::Nil);

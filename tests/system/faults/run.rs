@@ -16,7 +16,7 @@ use testkit::random::Random;
 use testkit::waiters::nobody_waits;
 use testkit::{Flavour, Server};
 
-/// The default number of requests.
+/// The minimum number of requests in a run, unless `REDIS_LOCK_OPERATIONS` overrides it.
 const OPERATIONS: usize = 2_000;
 
 /// The number of requests after which a long run ends a round. The history is checked and cleared after each round.
@@ -32,7 +32,7 @@ pub(super) const COLUMNS: &str =
 /// The maximum number of violations in a failure message.
 const SHOWN: usize = 5;
 
-/// The number of requests between two faults. It grows with the run, so that faults do not take up all the time.
+/// The number of requests between two faults. Long runs use a larger gap, so that faults do not take up all the time.
 pub(super) fn pace(flavour: Flavour) -> usize {
     (flavour.operations(OPERATIONS) / 200).max(300)
 }
@@ -65,7 +65,7 @@ pub(super) fn on_one(
     nobody_waits(&server);
 }
 
-/// Runs the clients, calls `fault` repeatedly, and checks the history. `fault` must undo its damage before it returns.
+/// Runs the clients, calls `fault` repeatedly, and checks the history. `fault` must leave the servers usable.
 pub(super) fn run(
     class: &str,
     flavour: Flavour,

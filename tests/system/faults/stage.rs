@@ -19,7 +19,7 @@ pub(super) struct Stage {
     leaps: Mutex<Vec<Leap>>,
     /// The port to which all clients must reconnect, or 0 if no move is pending.
     moves_to: AtomicU16,
-    /// The number of requests that have completed.
+    /// A counter that grows as the clients' requests complete. It paces the faults.
     done: AtomicUsize,
     is_over: AtomicBool,
     /// The number of requests to let through between two faults.

@@ -61,7 +61,7 @@ struct Client {
 /// The clients of one server, and the state derived from their replies.
 struct History<'a> {
     server: &'a Server,
-    /// The connection for administrative commands.
+    /// The connection that interferes with the clients, for example with `DEL` or `CLIENT KILL`.
     control: Raw,
     random: &'a mut Random,
     clients: Vec<Client>,
@@ -69,7 +69,7 @@ struct History<'a> {
     /// The ids of connections closed by the client, which the server may not have noticed yet.
     hung_up: HashSet<i64>,
     step: usize,
-    /// For each lock, the last step in which the control connection modified its key.
+    /// For each lock, the last step in which the control connection may have modified its key.
     touched: [usize; LOCKS.len()],
     highest: i64,
     /// The token of each grant that a client received, keyed by the lock and the step that sent the request.
@@ -113,8 +113,8 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Performs one random action. Returns false if it inspected the holder of a free lock, or if it needed an idle
-    /// client and there was none.
+    /// Attempts one random action, and returns whether it counts towards the length of the run. An attempt that finds
+    /// no idle client, for example, does not count.
     fn act(&mut self) -> bool {
         self.read_replies();
         self.step += 1;
@@ -496,8 +496,8 @@ on_every_server! {
         History::new(&server, &mut random, 4).run(300);
         let before = used_memory();
         History::new(&server, &mut random, 16).run(3_000);
-        // Allow 64 KiB of growth that is not a leak. The server caches up to eight temporary clients for blocking
-        // module commands, and that cache may not have been full when `before` was measured.
+        // Allow 64 KiB of growth that is not a leak. The server pools temporary clients for blocking module commands,
+        // and keeps up to eight when idle. The pool may have been smaller when `before` was measured.
         wait_until("the memory to be freed", || used_memory() <= before + 64 * 1024);
         unload(&server);
     }
