@@ -33,7 +33,7 @@ const REST: u64 = 3 * MS;
 /// How long a client backs off after `QUIET` or `NOREPLICAS`.
 const LONG_REST: u64 = 500 * MS;
 
-/// The interval between two actions of the caretaker, the client that inspects locks and cleans up.
+/// The minimum interval between two actions of the caretaker, the client that inspects locks and cleans up.
 const ROUND: u64 = MS / 2;
 
 /// How long `Driver::drain` waits for the clients to finish their requests and release their locks.
