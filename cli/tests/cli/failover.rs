@@ -147,17 +147,17 @@ on_servers! {
         redis_lock(&primary, "failover").fails(1, "has not loaded");
         redis_lock(&primary, "failover --to").arg(address(&primary)).fails(1, "is not a replica");
         redis_lock(&bare, "failover").fails(1, &format!("its primary is {}", address(&primary)));
-        // Imitate a Sentinel that is subscribed only on a replica, as can happen just after a failover. The command
-        // must still detect it.
+        // Imitate a Sentinel that is subscribed to the hello channel only on a replica, as can happen just after a
+        // failover. `redis-lock failover` must still detect that Sentinel.
         let mut sentinel = bare.raw();
         sentinel.call("SUBSCRIBE __sentinel__:hello");
         redis_lock(&primary, "failover").fails(64, "--sentinel");
         assert_eq!(primary.call("SET a 1"), "OK");
     }
 
-    /// A new primary pauses grants (the quiet time). If no proof from the old primary could end that pause early,
-    /// `failover` requires `--accept-quiet-time`. Here the old primary runs without the module, to imitate a version
-    /// that lacks `LOCK.QUIET PROOF`.
+    /// With `lock.max-ttl` set, a new primary pauses grants (the quiet time). `failover` normally ends that pause with
+    /// the old primary's `LOCK.QUIET PROOF`. If the old primary lacks that command, `failover` must require
+    /// `--accept-quiet-time`. A server without the module stands in for such an old version.
     fn a_foreseeable_quiet_time_has_to_be_accepted(flavour) needs(replicaof, own_config) {
         let old = Server::build(flavour).without_module().without_follower().start();
         let new = Server::build(flavour).config("lock.max-ttl", "600000").replica_of(&old).start();

@@ -12,8 +12,8 @@ use testkit::{
 
 const OPERATOR: &str = "a&b/$c#";
 
-/// A temporary directory that stands in for a Docker image and its volume. It holds the image's
-/// files, with only their paths adjusted.
+/// A temporary directory that stands in for a Docker image and its volume. It holds the image's entry point, and copies
+/// of its configuration files with the paths adjusted.
 struct Image {
     dir: TempDir,
     port: u16,

@@ -1,4 +1,4 @@
-//! `list`, `show`, `release` and `doctor` on one server, and the inspection of a quorum.
+//! Tests `list`, `show`, `top`, `release` and `doctor`. Some tests use a single server, and others a quorum.
 
 use crate::support::{EVIL, EVIL_SHOWN, Expect, add_documented_user, has_line, login, redis_lock};
 use std::ffi::OsStr;
@@ -111,8 +111,8 @@ on_servers! {
                 asked.info_number("quorum", "quorum_slow_nodes") == slow.len() as u64
             });
             wait_until("all nodes to vote", || *asked.call("LOCK.QINFO k").field("voting") == 3);
-            // Only the coordinator `asked` has seen slow votes. Run the doctor against another coordinator: it must
-            // still report those votes, because it queries every coordinator.
+            // Only the coordinator `asked` has seen slow votes. Run the doctor against another node. It must still
+            // report those votes, because it also queries the coordinator on each of the quorum's nodes.
             let (text, _) = redis_lock(&quorum[1], "doctor").exits(status);
             for node in slow {
                 let finding = format!("slow votes from {}", address(node));

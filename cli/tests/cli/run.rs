@@ -193,7 +193,7 @@ on_servers! {
         }
     }
 
-    /// A job with `--ttl 1h` runs normally after waiting in the queue. A lock granted from the queue starts with a
+    /// A job with `--ttl 1h` runs normally after waiting in the queue. A lock granted from the queue can start with a
     /// short lease, which `run` must not mistake for a one-hour lease that is about to expire.
     fn a_long_lease_can_be_granted_from_the_queue(flavour) {
         let server = Server::start(flavour);

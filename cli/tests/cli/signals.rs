@@ -111,8 +111,8 @@ on_servers! {
         assert_eq!(wrapper.status(), None);
     }
 
-    /// If TERM interrupts the wait for the lock, or is forwarded to the job and kills it, `redis-lock run` cleans up
-    /// and then dies of TERM too. systemd treats that as a clean stop, but exit status 143 as a failure.
+    /// Sends TERM to a `redis-lock run` that waits for the lock, and to one that holds it. Each must clean up and then
+    /// die of TERM. systemd treats that as a clean stop, but exit status 143 as a failure.
     fn term_ends_the_wrapper_as_it_ends_a_program(flavour) {
         let server = Server::start(flavour);
         let start = |script| Wrapper::start(&mut redis_lock(&server, "run job --"), script);

@@ -4,7 +4,8 @@
 //! passes the rest to [`Options::parse`]. It does so before it opens a key, so an [`Error`] never leaves a partial
 //! change.
 //!
-//! The parsers are generic over the argument type `W`, so they accept both the server's strings and byte slices.
+//! Functions that read from the argument list are generic over its item type, so they accept both the server's strings
+//! and byte slices.
 
 #![forbid(unsafe_code)]
 #![allow(
@@ -24,7 +25,7 @@ use std::collections::HashSet;
 use std::num::{NonZeroU32, NonZeroU64};
 use uuid::Uuid;
 
-/// The number of entries that a listing command returns without `COUNT`.
+/// The default `COUNT` of `LOCK.CONTENDED`, `LOCK.QUEUE`, `LOCK.SLOWLOG` and `LOCK.WATCHED`.
 pub const DEFAULT_COUNT: usize = 10;
 
 /// The maximum `COUNT`. Integers up to this value are exact in client languages whose numbers are doubles.

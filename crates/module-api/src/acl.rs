@@ -9,8 +9,8 @@ use std::io::{self, ErrorKind};
 use std::ptr::NonNull;
 
 impl Context<'_> {
-    /// Calls `look` with the name of the current command's ACL user. The name is empty if another module called the
-    /// command without a user. The server applies no ACL rules to such a call.
+    /// Calls `look` with the name of the current command's ACL user. The name is empty if there is no user, as can
+    /// happen when another module calls the command. The server applies no ACL rules to such a call.
     pub fn with_user<R>(self, look: impl FnOnce(&[u8]) -> R) -> R {
         // SAFETY: the context is valid and has no automatic memory management, so we own the returned string.
         // `GetCurrentUserName` dereferences the user unchecked (redis#13619), so it is called only if the client has a
@@ -30,9 +30,9 @@ impl Context<'_> {
 
     /// Whether the internal client that runs a script's or module's commands has an ACL user.
     ///
-    /// The only way to find out is to call a nonexistent command with the `C` flag, which enables ACL checks. With a
-    /// user, the error is "not found". Without one, the call fails before the command lookup. Redis before 7.0.6 looks
-    /// the command up first, so there we assume that only scripts have a user.
+    /// To find out, this calls a nonexistent command with the `C` flag, which enables ACL checks. The server checks for
+    /// a user before it looks up the command, so `ENOENT` means that there is a user. Redis before 7.0.6 looks the
+    /// command up first, so there we assume that only scripts have a user.
     fn internal_client_has_user(self) -> bool {
         // SAFETY: the context is valid and the format takes no arguments. No command has this name, so no key is
         // touched and there is no reply to free.
@@ -78,8 +78,8 @@ impl Context<'_> {
         Self::may_use(user, key, flags).unwrap_or(false)
     }
 
-    /// Whether `user`, who sent the current command, may read `key`. If the user is not in the ACL, because a module
-    /// created it, checks instead whether it may run the read command `reader` on that key.
+    /// Whether `user`, who sent the current command, may read `key`. A user that a module created is not in the ACL, so
+    /// it is checked with a dry run of the command `reader` on that key. Before Redis 7.2, such a user is denied.
     pub fn may_read(self, user: &[u8], key: &[u8], reader: &CStr) -> bool {
         let key = OwnedStr::new(key);
         Self::may_use(user, key.as_str(), raw::REDISMODULE_CMD_KEY_ACCESS)
@@ -114,8 +114,8 @@ impl Context<'_> {
         .unwrap_or_else(|| self.may_run(c"SUBSCRIBE", channel.as_str()))
     }
 
-    /// Checks by a dry run whether the client may run `command argument`. There is no other way to check the
-    /// permissions of a user that a module created. Always false before Redis 7.2.
+    /// Checks by a dry run whether the client may run `command argument`. This also works for a user that a module
+    /// created, which cannot be looked up by name. Always false before Redis 7.2.
     fn may_run(self, command: &CStr, argument: Str<'_>) -> bool {
         // SAFETY: the context and `argument` are valid, and match the format. The `D` flag makes it a dry run, so no
         // key is touched. Any reply is freed here.

@@ -15,8 +15,8 @@ use testkit::{Server, wait_at_most, wait_until};
 /// than the `sleep 90` in the jobs, so a job that should have been stopped fails the test.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A running `redis-lock run` or `with-lock` process. Dropping it kills that process, and closes the job's standard
-/// input.
+/// A process that runs a job under a lock, such as `redis-lock run` or `with-lock`. Dropping this value kills that
+/// process, and closes the job's standard input.
 pub(crate) struct Wrapper {
     process: Child,
     lines: Receiver<String>,
