@@ -1,5 +1,5 @@
 //! A soak test: ten million lock operations, with waiters, `WATCHDOG` locks, timeouts and killed clients. The server's
-//! memory must not grow.
+//! memory usage must stay nearly flat over the second half of the run.
 //!
 //! Run it with `make soak`. An optional argument to the program sets the number of operations.
 
@@ -44,7 +44,7 @@ fn figure(server: &Server, name: &str) -> u64 {
     server.info_number("lock", &format!("lock_{name}"))
 }
 
-/// Closes the connections, half of them with `CLIENT KILL`.
+/// Kills every second client in `ids` with `CLIENT KILL`, and then closes all the connections.
 fn leave(server: &Server, clients: Vec<Raw>, ids: &[i64]) {
     let killed = ids.iter().step_by(2);
     let replies = server

@@ -1,4 +1,4 @@
-//! Runs a mix of lock operations, and samples the server's memory after each tenth of them.
+//! Runs a mix of lock operations, and samples the server's memory `SAMPLES` times along the way.
 //!
 //! Each sample is appended to the file named by `REDIS_LOCK_RESULTS`, if set.
 
@@ -22,10 +22,11 @@ const WATCHED: usize = 25;
 /// A ttl that outlasts a round and one that expires during it, in milliseconds.
 const LONG: u64 = 60_000;
 const BRIEF: u64 = 5;
-/// The allowed spread of `used_memory` over the second half of the run, in bytes. That is one byte per 100 operations.
+/// How much `used_memory` may vary over the second half of the run, in bytes. In a run of ten million operations, this
+/// allows a leak of one byte per 100 operations.
 const FLAT: u64 = 50_000;
-/// The allowed growth of resident memory over the second half, in bytes. It fluctuates by whole pages, so the minimums
-/// of several samples are compared.
+/// The allowed growth of resident memory over the second half of the run, in bytes. Resident memory fluctuates by whole
+/// pages, so `run` compares the lowest of that half's earlier samples with the lowest of its later ones.
 const FLAT_RESIDENT: u64 = 1024 * 1024;
 /// The number of memory samples.
 const SAMPLES: usize = sized(10, 2);
@@ -39,7 +40,7 @@ struct Waits {
     killed: usize,
 }
 
-/// Runs `operations` operations, and panics if memory grows.
+/// Runs at least `operations` operations. In a release build, asserts the memory limits `FLAT` and `FLAT_RESIDENT`.
 pub(crate) fn run(flavour: Flavour, operations: usize) {
     let server = start(flavour);
     let begin = Instant::now();

@@ -9,8 +9,8 @@ use super::words::Words;
 
 /// All commands in the append-only files of the server in `dir`, oldest first.
 ///
-/// Since Redis 7.0, a manifest lists several files in order. None may have an RDB preamble, which
-/// [`super::ServerBuilder::aof`] disables.
+/// Since Redis 7.0, a manifest lists several files in order. This function cannot parse an RDB preamble, so
+/// [`super::ServerBuilder::aof`] disables the preamble.
 pub(super) fn commands(dir: &Path) -> Vec<Words> {
     let folder = dir.join("appendonlydir");
     let manifest =

@@ -155,7 +155,7 @@ impl ServerBuilder {
         self.start_on(free_ports())
     }
 
-    /// Starts the server on the first of these ports that nobody has taken.
+    /// Starts the server on the first free port in `ports`.
     pub fn start_on(self, ports: impl IntoIterator<Item = u16>) -> Server {
         self.try_start_on(ports).unwrap_or_else(|home| {
             panic!(
@@ -173,7 +173,8 @@ impl ServerBuilder {
         }
     }
 
-    /// Starts the server on the first free one of `ports`. Returns its [`Home`] if it exits during startup.
+    /// Starts the server on the first free port in `ports`. If the server exits during startup, the error is its
+    /// [`Home`], from which the caller can read the log.
     fn try_start_on(mut self, ports: impl IntoIterator<Item = u16>) -> Result<Server, Home> {
         let mut dir = self.take_dir();
         for port in ports {

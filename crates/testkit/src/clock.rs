@@ -1,11 +1,11 @@
-//! Reads the machine's wall clock, which the test servers share, and checks the expiry times of keys against it.
+//! Reads the machine's wall clock, and checks the expiry times of keys against it.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::server::Server;
 use super::words::ToWord;
 
-/// The current Unix time in microseconds. Fencing tokens are timestamps in this unit.
+/// The current Unix time in microseconds. Fencing tokens are derived from the time in this unit.
 pub fn unix_micros() -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     i64::try_from(now.as_micros()).unwrap()

@@ -105,7 +105,7 @@ impl Cluster {
         (slot, master.min(MASTERS - 1))
     }
 
-    /// Runs `CLUSTER FAILOVER` on the replica of `master`, and swaps the two in `nodes`.
+    /// Runs `CLUSTER FAILOVER` on the replica of the primary at index `master`, and swaps the two in `nodes`.
     pub fn fail_over(&mut self, master: usize) {
         let (old, new) = (master, MASTERS + master);
         done(&self.nodes[new], "CLUSTER FAILOVER");
@@ -119,9 +119,8 @@ impl Cluster {
 }
 
 impl Server {
-    /// Whether this server has the databases that the semicolon-separated `commands` need. With `REDIS_LOCK_CLUSTER`
-    /// the server is a cluster node with only database 0, so it cannot run `MOVE`, `SELECT` or `SWAPDB`. Table-driven
-    /// tests use this to skip rows with those commands.
+    /// Returns false if `REDIS_LOCK_CLUSTER` has made this server a cluster node, and the semicolon-separated
+    /// `commands` include `MOVE`, `SELECT` or `SWAPDB`. Such a node has only database 0, so tests skip these cases.
     pub fn has_databases_for(&self, commands: &str) -> bool {
         let mut words = commands.split([' ', ';']);
         !self.is_whole_cluster() || !words.any(|word| ["MOVE", "SELECT", "SWAPDB"].contains(&word))

@@ -7,7 +7,7 @@ pub struct Described {
     pub name: &'static str,
     pub summary: &'static str,
     pub complexity: &'static str,
-    /// The arguments as `redis-cli` shows them.
+    /// The arguments as in the hint that `redis-cli` shows, but with spaces around `|`.
     pub syntax: &'static str,
     /// Each argument's name, type and keyword, from which the expected reply of `COMMAND DOCS` is built. The keyword is
     /// empty for a required argument, and `...` for an optional one that can be repeated.
@@ -316,7 +316,7 @@ pub const COMMANDS: &[Described] = &[
 ];
 
 impl Described {
-    /// The expected reply of `COMMAND INFO`.
+    /// The expected reply of `COMMAND INFO`, as text with nested arrays in parentheses.
     pub fn info(&self, flavour: Flavour) -> String {
         let Self {
             name,
@@ -368,7 +368,7 @@ impl Described {
         self.args.contains(&KEYS)
     }
 
-    /// The expected reply of `COMMAND DOCS`.
+    /// The expected reply of `COMMAND DOCS`, as text with nested arrays in parentheses.
     pub fn docs(&self, flavour: Flavour) -> String {
         let argument = |(name, kind, word): &(&str, &str, &str)| {
             let shown = if flavour.at_least_7_2() {
@@ -427,7 +427,7 @@ impl Described {
         self.flags.split(' ').any(|flag| flag == "write")
     }
 
-    /// Builds a call of the command on `key`, with placeholder values for its other required arguments.
+    /// Builds a call with the command's required arguments, using `key` for any key and placeholders for the rest.
     pub fn call(&self, key: &str) -> Vec<String> {
         let value = |(name, kind, _): &(&str, &str, &str)| match (*name, *kind) {
             (_, "key" | "keys") => key.to_owned(),

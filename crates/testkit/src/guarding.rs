@@ -30,7 +30,7 @@ pub fn login(server: &Server, name: &str, rules: &str) -> Raw {
     client
 }
 
-/// Whether the reply is an ACL denial. Redis 7.0 uses a different error for commands called by a module.
+/// Whether the reply is a `NOPERM` error, or the error that Redis 7.0 uses instead for commands called by a module.
 pub fn is_denied(flavour: Flavour, reply: &Reply) -> bool {
     match reply {
         Reply::Error(text) => {

@@ -42,7 +42,7 @@ impl Server {
             .unwrap_or_else(|| panic!("no number `{field}` in INFO {section}"))
     }
 
-    /// How many clients wait in a blocking command.
+    /// The number of blocked clients, according to `INFO clients`.
     pub fn blocked_clients(&self) -> u64 {
         self.info_number("clients", "blocked_clients")
     }

@@ -12,9 +12,9 @@
 //!
 //! Environment variables:
 //!
-//! - `REDIS_LOCK_SEED`: the random seed, which a failure prints. It determines all choices regardless of the replies,
-//!   but not the interleaving in the server.
-//! - `REDIS_LOCK_OPERATIONS`: the number of commands per server.
+//! - `REDIS_LOCK_SEED`: the random seed, which a failure prints. The same seed repeats the fuzzer's random choices, but
+//!   the server may interleave the clients' commands differently.
+//! - `REDIS_LOCK_OPERATIONS`: the minimum number of commands per server.
 //! - `REDIS_LOCK_RESULTS`: a file to which each test appends a line of results.
 //!
 //! `make fuzz` includes a long run of this fuzzer.

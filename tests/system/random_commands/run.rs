@@ -15,7 +15,7 @@ use testkit::{
     Flavour, Reply, Server, Words, address, deadline, on_every_server, wait_at_most, wait_until,
 };
 
-/// The default number of commands.
+/// The default for `REDIS_LOCK_OPERATIONS`.
 const OPERATIONS: usize = 6_000;
 
 /// The minimum number of commands per round.
@@ -148,7 +148,7 @@ impl<'s> Run<'s> {
         }
     }
 
-    /// Waits until every command has a reply, flushing the keys repeatedly so that waiters are granted.
+    /// Waits until every command has a reply, flushing the keys repeatedly so that waiters get their locks.
     fn drain(&mut self) {
         let answered = wait_at_most(deadline(), || {
             for client in 0..CLIENTS {
@@ -182,7 +182,7 @@ impl<'s> Run<'s> {
         }
     }
 
-    /// Restores the initial settings, including a reachable quorum. Leaves the keys unchanged.
+    /// Undoes the pauses and configuration changes of the random commands. Makes the server its own only quorum node.
     fn reset(&self) {
         let server = self.server;
         assert_eq!(server.call("CLIENT UNPAUSE"), "OK");
