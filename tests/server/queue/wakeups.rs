@@ -64,7 +64,7 @@ enum End {
     WrongType,
 }
 
-/// The length in milliseconds of the leases in [`SHORTER_LEASES`], where most commands spell it out, as in `PX 20`.
+/// The lease that the changes in [`SHORTER_LEASES`] set, in milliseconds. It must match the literal `20` there.
 const BRIEF: i64 = 20;
 
 /// Changes that free the lock. Commands separated by semicolons run atomically. See [`prepare`] for the initial keys.
@@ -177,7 +177,7 @@ fn prepare(server: &Server, ttl: i64) {
 /// Splits `line` into commands at semicolons. `{dump}` becomes a `DUMP` payload, and `{brief}` a deadline just over
 /// [`BRIEF`] ms after `now`.
 fn commands(server: &Server, line: &str, now: i64) -> Vec<Words> {
-    // Add 1 ms. A command that sets a deadline equal to the current millisecond deletes the key at once, whereas a key
+    // Add 1 ms. `PEXPIREAT` and `RESTORE` treat a deadline in the current millisecond as expired, whereas a key
     // normally lives through that millisecond.
     let line = line.replace("{brief}", &(now + BRIEF + 1).to_string());
     let mut commands: Vec<Words> = line.split(';').map(ToWords::to_words).collect();
@@ -378,8 +378,8 @@ on_every_server! {
         nobody_waits(&server);
     }
 
-    /// A release that hands an exclusive lock to an exclusive waiter is replicated as a single `SET`, so not even a
-    /// replica sees the lock free in between.
+    /// The release by `a` and the grant to the waiter `b` are replicated as a single `SET`, so not even a replica sees
+    /// the lock free in between.
     fn a_release_is_the_next_grant(flavour) {
         let server = Server::start(flavour);
         take(&server);

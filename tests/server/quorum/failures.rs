@@ -8,7 +8,7 @@ use testkit::{
     on_servers, wait_for, wait_until,
 };
 
-/// A short `quorum.node-timeout` for tests with unresponsive nodes: 200 ms, or more where servers run slowly.
+/// A short `quorum.node-timeout` for tests with unresponsive nodes: 200 ms, or more under Valgrind.
 fn short() -> String {
     (deadline().as_millis() / 50).to_string()
 }
@@ -23,7 +23,7 @@ fn no_quorum(reply: &Reply) {
     assert_eq!(reply.error_code(), Some("NOQUORUM"), "{reply:?}");
 }
 
-/// Retries `call` while it returns `NOQUORUM`, which happens when live nodes take longer than [`short`].
+/// Retries `call` while it returns `NOQUORUM`, since even live nodes can time out on a loaded machine.
 fn in_time(mut call: impl FnMut() -> Reply) -> Reply {
     wait_for("nodes that answer in time", || {
         Some(call()).filter(|reply| reply.error_code() != Some("NOQUORUM"))
@@ -31,7 +31,7 @@ fn in_time(mut call: impl FnMut() -> Reply) -> Reply {
 }
 
 /// Acquires and releases a lock while one node is suspended, and checks that the node is empty after it has caught up.
-/// Returns false if the other nodes exceeded `timeout`.
+/// Returns false if the acquire or the release got `NOQUORUM`, which can happen under load with a short `timeout`.
 fn release_past_a_slow_node(flavour: Flavour, timeout: &str, has_token: bool) -> bool {
     let quorum = Quorum::start(flavour, 5);
     // Node 4 will be the suspended one. Give it a token 9 s in the future, so that its late vote has a higher token
@@ -142,8 +142,8 @@ on_every_server! {
         wait_held(&quorum, "o", first);
         let gone = quorum.kill_last();
         assert_eq!(quorum[1].call("LOCK.QRELEASE k o"), 1);
-        // The coordinator keeps the release for the dead node until its next attempt to connect. `LOCK.QINFO` replies
-        // only after that attempt has failed, so the release cannot reach the node when it restarts below.
+        // The release's `END` message for the dead node stays queued until the coordinator next tries to connect.
+        // `LOCK.QINFO` waits for that attempt to fail, so the node will not get that `END` when it restarts below.
         assert_eq!(*quorum[1].call("LOCK.QINFO k").field("voting"), 2);
         wait_free(&quorum);
         // The next grant needs the votes of both remaining nodes. The third node then restarts, and still stores the
@@ -154,8 +154,8 @@ on_every_server! {
         assert_eq!(held(&quorum[2], "o"), Some(first));
         assert_eq!(quorum[2].call("LOCK.QRELEASE k o"), 0);
         wait_held(&quorum[..2], "p", second);
-        // The release above removed the stale lock of `o` from the restarted node. A renewal by the current holder `p`
-        // must now copy its lock to that node.
+        // Once the restarted node has dropped the stale lock of `o`, a renewal by the current holder `p` must copy its
+        // lock to that node.
         wait_until("the node to have what the others have", || {
             quorum[0].call(("LOCK.QRENEW", "k", "p", LONG)).as_int() > 0
                 && held(&quorum[2], "p") == Some(second)
@@ -237,8 +237,8 @@ on_every_server! {
     fn a_slow_majority_has_no_say_when_the_ttl_is_over(flavour) {
         let quorum = Quorum::start(flavour, 5);
         let slow = pause(&quorum[..3]);
-        // The node timeout is a minute, but the coordinator stops waiting for votes once the requested 100 ms lease is
-        // over.
+        // The node timeout is a minute, but the coordinator gives up much sooner, because votes are useless once the
+        // requested 100 ms lease is over.
         no_quorum(&quorum[3].call("LOCK.QACQUIRE k o 100"));
         wait_free(&quorum[3..]);
         no_quorum(&quorum[4].call("LOCK.QRENEW k o 100"));
@@ -607,8 +607,7 @@ on_every_server! {
 on_servers! {
     [redis_7_0, redis_7_2, redis_7_4, redis_8_0, redis_8_2, redis_8_8, redis_8_10]
 
-    /// The server keeps responding while DNS lookups of its nodes hang. A lookup can block for 40 seconds, so it runs
-    /// on a background thread.
+    /// The server keeps responding while DNS lookups of its nodes hang, because they run on background threads.
     ///
     /// Redis only: on Valkey, the test cannot replace the resolver that a module uses.
     fn name_servers_that_do_not_answer_stop_nobody(flavour) needs(fake_resolver) {

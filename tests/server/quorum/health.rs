@@ -95,7 +95,8 @@ on_every_server! {
         }
     }
 
-    /// The error lets a client move on to another coordinator, which may still be connected to the full node.
+    /// A blocking request fails if its coordinator cannot connect because the only node has reached `maxclients`. The
+    /// client can then try another coordinator, which may already have a connection to that node.
     fn a_blocking_request_fails_if_the_nodes_accept_no_more_clients(flavour) needs(plaintext) {
         let nodes = [node(flavour)];
         let mut admin = nodes[0].raw();

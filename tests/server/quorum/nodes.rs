@@ -1,5 +1,5 @@
-//! How a quorum node handles each `LOCK.NODE` message, including late and duplicate ones, and how it behaves when it
-//! may have lost its votes.
+//! How a quorum node handles `LOCK.NODE` messages, including late and duplicate ones, and how it behaves when it may
+//! have lost its votes.
 //!
 //! An attempt is a coordinator's numbered try to acquire a lock. `VOTE` grants the lock to an attempt, `SETTLE` changes
 //! its token, and `UNVOTE` withdraws it. `EXTEND` renews a hold, `RELOCK` restores a missing one, and `END` releases
@@ -262,7 +262,7 @@ on_every_server! {
         node.call(("LOCK.RACQUIRE", "k", "o", LONG));
         assert_eq!(node.call("LOCK.NODE UNVOTE k o 9"), 1);
         assert_eq!(node.call("EXISTS k"), 0);
-        // `UNVOTE` ignores holds that did not come from a vote.
+        // `UNVOTE` must leave these locks alone: their owner matches, but they are not quorum locks.
         for taken in [
             "LOCK.ACQUIRE k o 100000",
             "LOCK.ACQUIRE k o 100000 REQID 7",
@@ -305,7 +305,7 @@ on_every_server! {
                 attempt -= 2;
             }
         }
-        // `END` ignores holds that did not come from a vote.
+        // `END` must leave these locks alone: their owner matches, but they are not quorum locks.
         for taken in [
             "LOCK.ACQUIRE k o 100000",
             "LOCK.ACQUIRE k o 100000 REQID 7",
@@ -688,7 +688,7 @@ on_every_server! {
             }
         }
         witness.saw_nothing("a node that does not vote");
-        // Commands that cast no vote still work.
+        // The pause in voting does not affect these commands.
         assert!(node.call("LOCK.ACQUIRE other o 100000").as_int() > 0);
         assert_eq!(node.call("LOCK.NODE UNVOTE k o 7"), 0);
         assert_eq!(node.call("LOCK.NODE EXTEND k o 50000").items()[0], -1);
@@ -708,8 +708,8 @@ on_every_server! {
         });
         // The proposed token was only 5, but a new node raises its tokens to its Unix time when it begins to vote.
         assert!(token > before, "{token} is not after {before}");
-        // A new node refuses to vote for `lock.quorum-max-ttl`. That wait is over, and raising the setting must not
-        // start it again.
+        // The node has finished its initial pause in voting. `lock.quorum-max-ttl` determines the length of that
+        // pause, but raising the setting now must not restart it.
         assert_eq!(node.call("CONFIG SET lock.quorum-max-ttl 100000000"), "OK");
         node.call("DEL k");
         assert!(vote(&node, "o", LONG, 5, 7, "").as_int() > 0);
