@@ -1,5 +1,5 @@
-//! Tests of failovers in a cluster. All nodes set `lock.max-ttl`, so a promoted replica starts a quiet time, in which
-//! it grants no new locks.
+//! Tests of failovers in a cluster. `start` sets `lock.max-ttl` on all nodes, so a promoted replica begins a quiet
+//! time, in which it grants no new locks.
 
 use testkit::{Cluster, Flavour, MASTERS, Server, on_every_server, wait_until};
 

@@ -53,7 +53,7 @@ impl Scene {
         }
     }
 
-    /// Acquires `k` for `a` on the primary, and returns the time at which the lease ends.
+    /// Acquires `k` for `a` on the primary, and returns the end of the lease, counted from the reply.
     fn take(&self) -> Instant {
         let request = format!("LOCK.ACQUIRE k a {}", self.lease);
         assert!(self.site.primary.server.call(request).as_int() > 0);
@@ -167,9 +167,8 @@ fn cut_the_primary_off(scene: Scene) -> Aftermath {
     }
 }
 
-/// Runs `SENTINEL FAILOVER` while a client keeps acquiring locks on the old primary. Sentinel demotes that server
-/// several seconds after the promotion. The old primary keeps granting locks until then, or until it notices that its
-/// replicas are gone.
+/// Runs `SENTINEL FAILOVER` while a client keeps acquiring locks on the old primary. Sentinel does not demote that
+/// server until several seconds after the promotion, so its last grants can be lost.
 fn plan_a_failover(scene: Scene) -> Aftermath {
     let Site {
         sentinels,
@@ -312,8 +311,8 @@ on_every_server! {
 on_servers! {
     [redis_8_8, redis_8_10]
 
-    /// No lock is lost if `CLIENT PAUSE WRITE` precedes `SENTINEL FAILOVER`. This depends on the server's pause rather
-    /// than on the module, so the test runs on just two server versions.
+    /// No lock is lost if `CLIENT PAUSE WRITE` lets the replicas catch up before `SENTINEL FAILOVER` promotes one. This
+    /// depends on the server's pause rather than on the module, so the test runs on just two server versions.
     fn nothing_is_lost_if_writes_are_stopped_before(flavour) needs(replicaof, plaintext) {
         fail_over_without_loss(flavour, |site| {
             let paused = site.primary.server.call("CLIENT PAUSE 15000 WRITE");

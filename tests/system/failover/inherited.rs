@@ -84,8 +84,8 @@ on_every_server! {
     }
 
     fn a_restart_does_not_end_a_quiet_time(flavour) needs(replicaof) {
-        // The server restarts as a primary even after `demote`, because its configuration file has no `replicaof`. So
-        // after either role change, the restarted server must refuse grants with `QUIET`.
+        // After either role change, the append-only file may lack locks, so the restarted server must reply `QUIET`. It
+        // restarts as a primary even after `demote`, because its configuration file has no `replicaof`.
         for change_role in [fail_over, demote] {
             let mut server = start(flavour, LONG);
             assert_eq!(server.call("SET other v"), "OK");

@@ -12,7 +12,7 @@
 //! - `costs`: the documented cost of routine events.
 //! - `freeze`: `WATCHDOG` on a primary that freezes briefly.
 //! - `migration`: a cluster moves a replica to another shard.
-//! - `settings`: every setting that the test deployments change is documented.
+//! - `settings`: compares the settings of the test deployments with their documentation.
 //! - `files`: which append-only files a server trusts at startup.
 //! - `inherited`: holds and quiet times inherited from a primary or across a restart.
 //!

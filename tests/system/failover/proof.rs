@@ -1,5 +1,5 @@
 //! Tests of `LOCK.QUIET PROOF`, with which a demoted primary shows that its successor has every lock. The proof may end
-//! the successor's quiet time (its pause in grants) only after a planned failover that lost nothing.
+//! the successor's quiet time (its pause in grants) only if no lock was lost.
 
 use std::{env, fs, thread};
 

@@ -83,8 +83,8 @@ on_every_server! {
         });
     }
 
-    /// After a stall of over 2 seconds, a primary normally pauses grants until its replicas confirm that it was not
-    /// replaced. A server that requires no replicas has nobody to wait for, so it must grant locks at once.
+    /// After a stall of over 2 seconds, a primary with replicas may have to pause grants, in case a failover has
+    /// replaced it. A standalone server cannot be replaced, so it must grant locks at once.
     fn a_standalone_server_grants_locks_after_a_stall(flavour) needs(replicaof, plaintext) {
         let server = start(flavour, LONG);
         wait_until("the server to have run for a while", || {

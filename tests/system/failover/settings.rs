@@ -1,5 +1,5 @@
-//! Checks that `docs/contributing/test-deployments.md` lists exactly the settings that the Rust and Python test
-//! deployments use.
+//! Compares the settings in `docs/contributing/test-deployments.md` with those that the Rust and Python test
+//! deployments use. Hidden server settings are not checked, since `CONFIG GET *` omits them.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -6,7 +6,7 @@
 //!   grant. It ends at the earliest of: the client sending its last release, the end of the lease (counted from when
 //!   the acquire or renewal was sent), or a fault that may end the hold. A successful release, renewal or guard proves
 //!   that the hold lasted until that request was sent.
-//! - **Replies**: the server must recognise a definite hold, and accept exactly one release per grant.
+//! - **Replies**: the server must recognise a definite hold, and accept at most one release per grant or re-entry.
 //! - **Tokens**: a request sent after another grant of the same lock was received gets a higher token. A re-entry keeps
 //!   its token.
 //! - **Order**: waiters observed in a queue are granted in that order, and before any request sent later.
@@ -14,9 +14,9 @@
 //!   that it has no lock, but it counts as a holder until then, or until its lease ends. The one exemption is a lost
 //!   re-entry: the lock may then be free one release early.
 //! - **`WATCHDOG`**: a hold lasts for as long as its connection is seen to be open.
-//! - **Leases** never exceed `lock.max-ttl`. Once a holder knows of its grant, the lease must not exceed the longest
-//!   ttl that it requested or was notified of either, unless a failover may have lost its writes or the grant may be
-//!   from another server.
+//! - **Leases** never exceed `lock.max-ttl`. Once a holder knows of its grant, the lease is also limited to the longest
+//!   ttl that the holder requested or was notified of. This second limit does not apply if a failover may have lost the
+//!   holder's writes, or if the grant may be from another server.
 //! - **Guarded [counters]** must match the number of increments made through `LOCK.GUARD`. An increment may be missing
 //!   if it got no reply, or if a failover may have lost it.
 
@@ -31,7 +31,7 @@ use super::history::{Break, History, Kind, Leap, MS, Mode, NEVER, Op, Outcome};
 pub(super) enum Rule {
     /// A lock was granted while a conflicting hold definitely existed.
     Overlap,
-    /// A lock definitely had more holders than the `LIMIT` of its latest grant allows.
+    /// A request with `LIMIT` was granted although the lock definitely had at least that many holders already.
     OverLimit,
     /// A token did not increase, or changed during a hold.
     Token,
@@ -39,7 +39,7 @@ pub(super) enum Rule {
     Order,
     /// An owner that must still have held a lock was told that it did not.
     Lost,
-    /// A release, renewal or guarded command succeeded for an owner that had no hold left.
+    /// A request that needs a hold, such as a release or renewal, succeeded for an owner that had none left.
     Balance,
     /// A request got no reply, although its connection stayed open.
     Open,

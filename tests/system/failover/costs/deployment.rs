@@ -1,5 +1,5 @@
-//! Starts the deployments on which the cost of events, such as restarts, is measured. They use the settings that
-//! `docs/failures.md` and `docs/setup.md` recommend, except where the `Layout` or `Persistence` differs from them.
+//! Starts the deployments on which the cost of events, such as restarts, is measured. They use the lease limit and the
+//! replication settings that `docs/failures.md` recommends.
 
 use std::mem;
 

@@ -36,8 +36,8 @@ fn wait_for_refusal(primary: &Server) {
     });
 }
 
-/// Closes the replication links, and waits until the primary refuses writes. The replicas cannot reconnect until the
-/// proxy's `heal` is called.
+/// Closes the replication links, and waits until the primary refuses writes. The replicas cannot reconnect through the
+/// proxy until `Proxy::heal` is called.
 fn take_links_down(site: &Deployment) {
     site.network().cut_off_from_all_but(&[]);
     site.primary().call("CLIENT KILL TYPE replica");
@@ -65,7 +65,7 @@ pub(super) fn replicas_stop_and_start(site: &mut Deployment) {
 pub(super) fn replicas_crash_and_start(site: &mut Deployment) {
     restart_replicas(site, |replica| {
         let stopped = replica.kill();
-        // Simulate a container without a volume by deleting any snapshot left by the first sync.
+        // Delete any snapshot left by the first sync, so that the replica cannot resume replication from it.
         let _ = std::fs::remove_file(stopped.dir().join("dump.rdb"));
         stopped
     });
