@@ -22,9 +22,10 @@ const SCRIPT: &[u8] = b"return redis.pcall('PING')";
 /// filter clears the pointer when it runs the closure.
 static WORK: MainThread<Cell<Option<NonNull<()>>>> = MainThread(Cell::new(None));
 
-/// Runs `work` inside the current script, or inside a new one. Returns `None` if no script can be started. In a
-/// transaction, call this only if a script is already running. Otherwise the command filter, which does not tell a
-/// transaction from a script, would run `work` before the new script has started.
+/// Runs `work` inside the current script, or inside a new one. Returns `None` if no script can be started.
+///
+/// Do not use this to start a script inside a transaction. The command filter would mistake the transaction for the
+/// script, and run `work` too early.
 pub(crate) fn in_script<R>(ctx: Context<'_>, work: impl Fn() -> R) -> Option<R> {
     let mut filter = Filter::default();
     filter.start::<Script>(ctx);
@@ -63,9 +64,8 @@ impl Listener for Script {
     }
 }
 
-/// Whether `command` is known to crash this server when a module calls it while a script is running. False for commands
-/// that are merely forbidden in scripts. Commands that start a nested script are not covered here: the caller checks
-/// for those.
+/// Whether `command` is known to crash this server when a module calls it while a script is running. Nested scripts are
+/// checked separately, with `Incoming::starts_script`.
 fn breaks_script(command: Incoming<'_>) -> bool {
     let is = |name: &[u8], subcommands: &[&[u8]]| {
         command.is(name) && subcommands.iter().any(|word| command.has(1, word))

@@ -1,7 +1,7 @@
 //! Detects a reload that would run stale code.
 //!
-//! A library can stay in memory after `MODULE UNLOAD`: with glibc once it has started a thread, and with musl always.
-//! `MODULE LOAD` of the same path then runs the old code, even if the file was replaced.
+//! A library can stay in memory after `MODULE UNLOAD`: musl never unloads libraries, and glibc may keep one that has
+//! started a thread. `MODULE LOAD` of the same path then runs the old code, even if the file was replaced.
 
 use std::ffi::{CStr, OsStr};
 use std::fs;

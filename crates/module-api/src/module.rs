@@ -20,11 +20,11 @@ use std::os::fd::RawFd;
 pub trait Module: Default + Stated {
     /// The name in `MODULE LIST` and `INFO`, and the prefix of the module's settings.
     const NAME: &'static CStr;
-    /// The name in the log.
+    /// The name that this crate puts at the start of its log messages.
     const TITLE: &'static str;
     /// The version, as `major.minor.patch`.
     const VERSION: &'static str;
-    /// The ACL category of all the module's commands.
+    /// The ACL category of the module's commands, on servers that let modules add categories.
     const CATEGORY: &'static CStr;
     const COMMANDS: &'static [Entry<Self>];
     const SETTINGS: &'static [Setting<Self>];
@@ -79,7 +79,8 @@ pub trait Module: Default + Stated {
     /// Builds the reply for an unblocked client, just before it is sent.
     fn reply(message: &Self::Message) -> Result<Reply, Self::Error>;
 
-    /// Called when the server has sent or discarded a blocked client's reply. Returns whether to reschedule the timer.
+    /// Takes back the message passed to `Blocked::reply`, whether or not the client got its reply. Returns whether to
+    /// reschedule the timer.
     fn on_reply_freed(&mut self, ctx: Context<'_>, message: Self::Message) -> bool;
 
     /// Called when a blocked client disconnects or gets `CLIENT UNBLOCK`. The returned reply is sent only for
@@ -174,7 +175,7 @@ impl<M> Setting<M> {
         Self { name, value }
     }
 
-    /// A sensitive string setting. It is kept out of logs, and `CONFIG GET` shows it only by its exact name.
+    /// A sensitive string setting. The server redacts its value in the slow log, and `CONFIG GET` patterns skip it.
     pub const fn secret(name: &'static CStr, field: fn(&mut M) -> &mut String) -> Self {
         let flags = raw::REDISMODULE_CONFIG_SENSITIVE | raw::REDISMODULE_CONFIG_HIDDEN;
         let read = |text: &str| Ok(text.to_owned());

@@ -20,7 +20,7 @@ pub enum Kind {
 
 /// A read-only view of an open key. A missing key appears empty.
 pub struct KeyView<'k> {
-    /// Null when the key was opened for reading and does not exist.
+    /// Null if a missing key was opened for reading, or after `OpenKey::close`.
     pub(super) raw: *mut raw::RedisModuleKey,
     life: PhantomData<&'k ()>,
 }
