@@ -145,8 +145,8 @@ fn send(ctx: Context<'_>, key: &OwnedStr, events: &Events) {
     }
 }
 
-/// Whether the server delays a Pub/Sub message until the reply of the transaction that publishes it is complete. Redis
-/// does so since 7.2, which is detected by an API function of that version.
+/// Whether the server keeps Pub/Sub messages out of the reply of the transaction that publishes them. Redis does so
+/// since 7.2, so this checks for an API function that was added in that version.
 fn defers_messages() -> bool {
     // SAFETY: the server writes this function pointer only at load time.
     unsafe { raw::RedisModule_AddPostNotificationJob }.is_some()

@@ -1,8 +1,8 @@
 //! Keeps panics from unwinding into C.
 //!
-//! A panic that reached the server's C code would crash it. [`guard`] catches the panic, and a custom hook logs its
-//! location. The default hook would print a backtrace, for which libc allocates memory that some server builds cannot
-//! free.
+//! A panic that reached the server's C code would crash the server. [`guard`] catches the panic, and a custom hook logs
+//! its location. The default hook is replaced because it may print a backtrace, for which libc allocates memory that
+//! some server builds cannot free.
 
 use super::log::warn;
 use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};

@@ -1,7 +1,7 @@
 //! A timer with microsecond precision, based on Linux's `timerfd`.
 //!
-//! The server's timers count whole milliseconds, and its sleep is also rounded up to milliseconds, so they fire up to 2
-//! ms late. A readable file descriptor wakes the server immediately.
+//! The server's timers count whole milliseconds, and its sleep is also rounded up to milliseconds. This rounding can
+//! delay a timer by up to 2 ms, whereas a readable file descriptor wakes the server immediately.
 
 #[cfg(target_os = "linux")]
 pub(crate) use linux::{Precise, WokenUp};

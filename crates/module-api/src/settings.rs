@@ -39,7 +39,8 @@ impl<M> Setting<M> {
         }
     }
 
-    /// Parses and sets the value, without a configuration change event. Returns `None` if it is invalid.
+    /// Parses and stores `value`, or returns `None` if it is invalid. Unlike `CONFIG SET`, this does not fire the
+    /// server's configuration change event.
     pub fn set(&self, module: &mut M, value: &str) -> Option<()> {
         match self.value {
             SettingValue::Number {
@@ -229,7 +230,7 @@ unsafe fn with_setting<M: Module, R>(
     result.flatten().flatten()
 }
 
-/// The getter callback for numeric settings.
+/// The getter callback for numeric settings other than sizes.
 unsafe extern "C" fn get_number<M: Module>(_name: *const c_char, data: *mut c_void) -> c_longlong {
     // SAFETY: `data` is the pointer that `add` registered.
     let number = unsafe {
@@ -241,7 +242,7 @@ unsafe extern "C" fn get_number<M: Module>(_name: *const c_char, data: *mut c_vo
     number.unwrap_or(0)
 }
 
-/// The setter callback for numeric settings. The server has already checked the range.
+/// The setter callback for numeric settings other than sizes. The server has already checked the range.
 unsafe extern "C" fn set_number<M: Module>(
     _name: *const c_char,
     value: c_longlong,

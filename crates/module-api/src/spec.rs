@@ -39,7 +39,7 @@ pub enum KeySpec {
     Numbered(KeyUse),
 }
 
-/// What a command does to its key.
+/// The kind of access that a command declares for its keys.
 #[derive(Clone, Copy)]
 pub enum KeyUse {
     /// Only reads the key.
@@ -173,7 +173,7 @@ impl ArgSpec {
     }
 }
 
-/// Formats the command's syntax, as in `LOCK.RELEASE key owner [TOKEN token]`.
+/// Formats the command's syntax, as in `LOCK.RELEASE key owner [TOKEN token] [REQID id]`.
 impl fmt::Display for Spec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name.to_string_lossy())?;
@@ -193,7 +193,7 @@ impl fmt::Display for ArgSpec {
 }
 
 impl ArgSpec {
-    /// The argument's syntax, without the brackets for optional or repeated arguments.
+    /// The argument's syntax, ignoring its own `optional` and `multiple` flags.
     fn bare(&self) -> String {
         if self.kind == ArgKind::OneOf {
             let choices: Vec<String> = self.choices.iter().map(Self::bare).collect();
@@ -297,8 +297,8 @@ fn describe(command: *mut raw::RedisModuleCommand, spec: &Spec, since: &CStr) ->
     (unsafe { api!(RedisModule_SetCommandInfo(command, &raw const info)) } == OK).then_some(())
 }
 
-/// Sets a command's ACL categories, if the server supports that: the module's own, and those that a built-in command
-/// with these flags would have.
+/// Adds a command to the module's `own` ACL category and to standard categories derived from `flags`, as far as the
+/// server supports that.
 fn categorise(command: *mut raw::RedisModuleCommand, own: &CStr, flags: &CStr) -> Option<()> {
     // SAFETY: the server writes this function pointer only at load time.
     let Some(set) = (unsafe { raw::RedisModule_SetCommandACLCategories }) else {
@@ -329,7 +329,8 @@ fn categorise(command: *mut raw::RedisModuleCommand, own: &CStr, flags: &CStr) -
 
 /// Builds a command's key specs.
 ///
-/// A `numkeys` command gets an extra `range` spec for its first key, because a cluster routes only by `range` specs.
+/// A `numkeys` command gets an extra `range` spec for its first key, because a cluster ignores `keynum` specs when it
+/// routes a module's command.
 fn key_specs(keys: KeySpec) -> Vec<raw::RedisModuleCommandKeySpec> {
     let (usage, first) = match keys {
         KeySpec::None => return Vec::new(),

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 /// command filter does not see disconnects, so without a limit the entries of closed connections would accumulate.
 const MAX_SNAPSHOT_CLIENTS: usize = 1_000;
 
-/// The commands of the replication handshake.
+/// The replication handshake commands that the command filter watches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Command {
     Psync,
@@ -103,9 +103,9 @@ impl Handshakes {
     }
 
     fn sync(&self, command: Command, arguments: &[&[u8]], client: Option<u64>) -> Option<Pending> {
-        // A connection that sent `REPLCONF rdb-only 1` is not a replica if the server accepted that option
-        // (`has_agreed`). For `SYNC` it is enough to have sent the option, because a backup tool's ACL user may lack
-        // the permission for `REPLCONF`. A real replica does not go on to `SYNC` after the option was denied.
+        // Ignore a connection whose `REPLCONF rdb-only 1` was accepted, since it only fetches a snapshot. Ignore its
+        // `SYNC` even if the option was refused, because a backup tool may lack the ACL permission for `REPLCONF`. This
+        // is safe: a real replica does not send `SYNC` on that connection after such a refusal.
         let has_agreed = client.and_then(|client| self.snapshot_clients.get(&client));
         if has_agreed.is_some_and(|&has_agreed| has_agreed || command == Command::Sync) {
             return None;

@@ -61,7 +61,7 @@ impl SyncRequests {
     }
 }
 
-/// The replication handshakes that the command filter has seen since it was registered.
+/// The command filter's state. It is reset when the filter is unregistered.
 static HANDSHAKES: MainThread<RefCell<Handshakes>> = MainThread(RefCell::new(Handshakes::NONE));
 
 struct ForModule<M>(PhantomData<M>);
