@@ -116,7 +116,7 @@ unsafe extern "C" fn on_reply<M: Module>(
     OK
 }
 
-/// The callback for `CLIENT UNBLOCK` without `ERROR`. The client gets the same reply as after a timeout.
+/// The server's timeout callback, which here runs only for `CLIENT UNBLOCK` without `ERROR`.
 unsafe extern "C" fn on_unblock<M: Module>(
     ctx: *mut raw::RedisModuleCtx,
     _argv: *mut *mut raw::RedisModuleString,
@@ -148,8 +148,8 @@ unsafe extern "C" fn on_disconnect<M: Module>(
     });
 }
 
-/// Tells the module that a blocked client has stopped waiting, and returns the reply that the client would get after a
-/// timeout. The module may already have unblocked the client.
+/// Tells the module that a blocked client has stopped waiting, and returns the reply for `on_unblock` to send. This can
+/// also happen after `Blocked::reply`, because the server sends that reply later.
 fn leave<M: Module>(ctx: Context<'_>, handle: *mut raw::RedisModuleBlockedClient) -> Reply {
     with_state::<M, _>(|shared| {
         let reply = shared.module.on_client_gone(Handle(handle as usize));

@@ -14,7 +14,7 @@ pub enum Value {
     Integer(i64),
     Text(Vec<u8>),
     List(Vec<Value>),
-    /// The error's text, and the `errno` that `RM_Call` set.
+    /// The error's text, and `errno` after the call. If `RM_Call` refused to run the command, `errno` says why.
     Error(Vec<u8>, ErrorKind),
     /// Nil, an unsupported reply type, or no reply at all.
     Nothing,

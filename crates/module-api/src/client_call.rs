@@ -40,12 +40,11 @@ impl<'c> Context<'c> {
         self.has_flag(raw::REDISMODULE_CTX_FLAGS_LUA)
     }
 
-    /// Whether the command comes directly from a connection. Scripts and other modules use an internal client, and the
-    /// server does not reveal the connection behind it.
+    /// Whether the command appears to come directly from a connection. Scripts and other modules use an internal
+    /// client, and the server does not reveal the connection behind it.
     pub fn has_connection(self) -> bool {
-        // Finding the client id is not enough, because some servers list internal clients among the connections. Also
-        // rule out scripts, commands run by `call_and_reply`, and calls from other modules. Outside a transaction, the
-        // `DENY_BLOCKING` flag indicates a call from a module.
+        // Some servers list internal clients among the connections, so the lookup by id below is not enough.
+        // `DENY_BLOCKING` reveals a call from another module, but only outside a transaction, since `EXEC` sets it too.
         let is_internal = self.is_in_script()
             || IS_RUNNING.0.get()
             || self.has_flag(raw::REDISMODULE_CTX_FLAGS_DENY_BLOCKING) && !self.is_in_transaction();

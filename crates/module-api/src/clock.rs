@@ -6,9 +6,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The wall clock, in microseconds since the Unix epoch.
 ///
-/// Returns the later of the real time and the server's cached time, by which keys expire. Just after the clock is set
-/// back the cached time is ahead, and a short lease counted from the real time would expire immediately. Redis 7.0 does
-/// not expose its cached time, so there this returns the real time.
+/// The server expires keys by its cached time, which is ahead just after the system clock is set back. A short lease
+/// counted from the system clock would then expire immediately. So this returns the later of the two times, if the
+/// server exposes its cached time.
 pub fn wall_clock() -> u64 {
     // SAFETY: the server set these function pointers at load time, and they take no arguments.
     let from_server = unsafe {

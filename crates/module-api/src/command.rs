@@ -33,7 +33,7 @@ impl<M: Module> Entry<M> {
     }
 }
 
-/// The error reply after a panic.
+/// The error reply for a bug in the module, such as a panic.
 pub(crate) const INTERNAL: &CStr = c"ERR internal error, see the log of the server";
 /// The error reply to a command that is called from inside another of the module's callbacks, while the module's state
 /// is still borrowed.
@@ -57,8 +57,8 @@ unsafe extern "C" fn handle<M: Module, C: Command<M>>(
             shared.set_timer(ctx);
             outcome
         });
-        // Sending a notification runs other modules' handlers, which may change keys or call our commands. That is safe
-        // now, because the state is no longer borrowed and no key is open.
+        // Sending a notification runs other modules' handlers, which may change keys or call our commands. So flush the
+        // queue only after this command has released the state and closed its keys.
         if notifications::are_pending() && notifications::flush(ctx) {
             with_state::<M, _>(|shared| {
                 shared.has_notifications = true;

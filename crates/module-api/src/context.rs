@@ -101,7 +101,7 @@ impl Context<'_> {
         self.is_replica() && !self.has_flag(raw::REDISMODULE_CTX_FLAGS_READONLY)
     }
 
-    /// Whether writes are paused, by `CLIENT PAUSE`, a failover, or a shutdown that waits for replicas.
+    /// Whether writes are paused, for example by `CLIENT PAUSE` or a failover.
     pub fn is_paused(self) -> bool {
         // SAFETY: the function takes no arguments.
         unsafe { api!(RedisModule_AvoidReplicaTraffic()) != 0 }
@@ -122,7 +122,7 @@ impl Context<'_> {
         self.has_flag(raw::REDISMODULE_CTX_FLAGS_EVICT)
     }
 
-    /// Whether memory use is above `maxmemory`.
+    /// Whether memory use, as the server counts it for eviction, is above `maxmemory`.
     pub fn is_out_of_memory(self) -> bool {
         self.has_flag(raw::REDISMODULE_CTX_FLAGS_OOM)
     }

@@ -1,7 +1,7 @@
 //! Subscriptions to keyspace notifications and server events.
 //!
-//! The handlers of these events must not write to keys. A module records what changed, and schedules its timer to act
-//! right after the current command.
+//! The handlers of these events must not write to keys. Instead, a module records what changed and leaves the writes to
+//! its timer.
 
 use super::api::{OK, api, is_valkey};
 use super::context::Context;
@@ -26,7 +26,7 @@ pub enum Topic {
     Cron,
     /// Each iteration of the event loop.
     EventLoop,
-    /// `FLUSHDB` and `FLUSHALL`.
+    /// Databases being emptied, for example by `FLUSHDB` or `FLUSHALL`.
     Flushes,
     /// Keyspace events of these classes.
     KeyEvents(&'static [EventClass]),
@@ -34,7 +34,7 @@ pub enum Topic {
     Keys,
     /// The start and end of loading an RDB or AOF.
     Loading,
-    /// A module being loaded.
+    /// Another module being loaded.
     Modules,
     /// This replica's link to its primary.
     PrimaryLink,
@@ -119,8 +119,8 @@ impl Context<'_> {
             return false;
         };
         let event = raw::RedisModuleEvent { id, dataver: 1 };
-        // SAFETY: the context is valid, and the callback has the expected signature. Without a callback the
-        // subscription ends.
+        // SAFETY: the context is valid, and the callback has the expected signature. Passing `None` ends an existing
+        // subscription.
         unsafe {
             api!(RedisModule_SubscribeToServerEvent(
                 self.as_raw(),
@@ -163,10 +163,10 @@ unsafe extern "C" fn on_keyspace_event<M: Module>(
     key: *mut raw::RedisModuleString,
 ) -> c_int {
     guard(|| {
-        // `with_state` skips the event if the state is already borrowed. That is harmless, because it means that this
-        // module caused the event itself.
+        // `with_state` skips the event if the state is already borrowed. Such an event results from the module's own
+        // work, for example from opening a key that has expired.
         with_state::<M, _>(|shared| {
-            // SAFETY: context, key and name live until this function returns; names end with a NUL.
+            // SAFETY: `ctx`, `key` and `event` are valid until this function returns, and `event` is NUL-terminated.
             let (ctx, key, event) = unsafe {
                 (
                     Context::from_raw(ctx),

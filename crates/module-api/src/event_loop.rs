@@ -25,8 +25,8 @@ impl Context<'_> {
 }
 
 impl<M: Module> EventLoop<M> {
-    /// Calls [`Module::on_ready`] whenever `fd` is readable. If `writes` is set, also calls it whenever `fd` is
-    /// writable. Call [`forget`](Self::forget) before closing `fd`.
+    /// Has the event loop call [`Module::on_ready`] when `fd` is readable and, if `writes` is set, when it is writable.
+    /// Call [`forget`](Self::forget) before closing `fd`.
     pub fn watch(&self, fd: RawFd, writes: bool) -> io::Result<()> {
         let add = |mask| {
             // SAFETY: the callback has the expected signature. A descriptor that is not open is refused.

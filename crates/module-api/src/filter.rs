@@ -1,5 +1,5 @@
-//! Command filters, which see each command before the server looks it up. A filter slows down every command, so it is
-//! registered only while needed.
+//! Command filters, which see incoming commands before the server runs them. A filter slows down the commands of all
+//! clients, so it is registered only while needed.
 
 use super::api::api;
 use super::context::Context;
@@ -28,7 +28,7 @@ pub(crate) trait Listener {
 pub struct Filter(Option<NonNull<raw::RedisModuleCommandFilter>>);
 
 impl Filter {
-    /// Reports commands to [`Module::on_command`], except while a script or a transaction is running.
+    /// Starts reporting incoming commands to [`Module::on_command`], whose documentation lists the exceptions.
     pub fn listen<M: Module>(&mut self, ctx: Context<'_>) {
         self.start::<ForModule<M>>(ctx);
     }
