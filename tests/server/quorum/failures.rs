@@ -141,9 +141,11 @@ on_every_server! {
         let first = take(&quorum[0], "o");
         wait_held(&quorum, "o", first);
         let gone = quorum.kill_last();
-        assert_eq!(quorum[1].call("LOCK.QRELEASE k o"), 1);
-        // The release's `END` message for the dead node stays queued until the coordinator next tries to connect.
-        // `LOCK.QINFO` waits for that attempt to fail, so the node will not get that `END` when it restarts below.
+        // Release the lock on the live nodes directly. After a `LOCK.QRELEASE`, the coordinator would also release it
+        // on the third node when that node returns.
+        for node in &quorum[..2] {
+            assert_eq!(node.call("LOCK.NODE END k o").error_code(), None);
+        }
         assert_eq!(*quorum[1].call("LOCK.QINFO k").field("voting"), 2);
         wait_free(&quorum);
         // The next grant needs the votes of both remaining nodes. The third node then restarts, and still stores the
