@@ -208,7 +208,7 @@ pub enum Event<'e> {
         /// Whether the server is starting to load an AOF.
         begins_aof: bool,
     },
-    /// A module was loaded. This module gets the event for its own load too, if it subscribed while loading.
+    /// A module was loaded.
     ModuleLoaded,
     /// This replica's link to its primary has come up.
     PrimaryLinkUp,
