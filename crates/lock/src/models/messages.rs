@@ -153,8 +153,8 @@ impl World {
             0..7 => self.send(client, choice),
             7..9 => {
                 if let Some((client, copy)) = recent(&self.requests, choice) {
-                    // Send a duplicate of a recent request, sometimes with half the TTL. A Pub/Sub message may already
-                    // have promised the client the original TTL, so the duplicate must not shorten the lease.
+                    // Send a duplicate of a recent request, sometimes with half the TTL. If a Pub/Sub message has
+                    // already promised the client the original TTL, the duplicate must not shorten the lease.
                     let ttl = copy.ttl >> (who % 2);
                     self.acquire(client, Call { ttl, ..copy });
                 }

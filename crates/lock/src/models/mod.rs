@@ -1,4 +1,4 @@
-//! Simple reference models that the real code is compared with. Property tests and fuzzers generate the histories.
+//! Model tests, which check the real code on sequences of operations that property tests and fuzzers generate.
 
 #![allow(
     clippy::expect_used,

@@ -28,13 +28,14 @@ pub struct Monitor {
     pub long_held: KeyPatterns,
     pub hold_times: Histogram,
     pub wait_times: Histogram,
-    /// The number of waits that lasted at least `slow_wait_ms` and ended without a grant, except on `long_held` keys.
+    /// The number of waits that timed out or were given up after at least `slow_wait_ms`. Waits for `long_held` keys
+    /// are not counted.
     pub slow_timeouts: u64,
 }
 
 impl Monitor {
-    /// Records how long a lock was held, when its owner releases the last hold. The duration is computed from the
-    /// token, which is the grant's timestamp, so the start time need not be stored.
+    /// Records how long a lock was held, when its owner releases the last hold. The token approximates the time of the
+    /// grant, so the start time need not be stored.
     pub fn released(&mut self, lock: Lock<'_>, owner: Owner<'_>, token: Token, now: Now) {
         let held_ms = age_ms(token, now);
         if !self.long_held.matches(lock.key) {

@@ -54,9 +54,8 @@ impl<C: Client> WaitTable<C> {
         ticket
     }
 
-    /// Resets `Progress::headed` for the lock's first waiter, so that its position in each queue is checked again. Call
-    /// it before another waiter rejoins the queue at its earlier position, since the returning waiter may become the
-    /// new head.
+    /// Forgets which queues the lock's first waiter is known to be first in. Call it before inserting a waiter with an
+    /// old ticket, since that waiter may become the new head.
     fn reset_head(&mut self, name: &LockName) {
         let queue = self.queue(name.as_lock());
         if let Some(&head) = queue.and_then(|queue| queue.tickets.first())

@@ -40,9 +40,9 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// Caches the deadline of a contended lock's lease, and schedules a recheck of the lock for that time. If a recheck
-    /// is already scheduled for an earlier time, it is kept instead, and will find the new deadline. Frequent renewals
-    /// therefore need no rescheduling.
+    /// Caches the deadline of a contended lock's lease, and schedules a recheck of the lock for that time. If an
+    /// earlier recheck is already scheduled, it is kept instead, and will find the new deadline. Extending a lease
+    /// therefore needs no rescheduling.
     pub fn note_deadline(&mut self, name: &LockName, deadline: Option<Deadline>) {
         let Some(queue) = self.queue_mut(name) else {
             return;
@@ -85,7 +85,7 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// Schedules a recheck because a contended lock's key was changed or deleted outside the module.
+    /// Schedules a recheck of a contended lock whose key may have been changed or deleted outside the module.
     ///
     /// The key is not read until the recheck. Unless `is_deleted` is set, the cached deadline becomes 0, so that a lock
     /// which is found free then is reported as expired.

@@ -59,8 +59,8 @@ struct Entry<C> {
 /// would check all of them again, which takes quadratic time in total.
 #[derive(Debug, Default)]
 struct Progress {
-    /// The waiter is known to be first in line for each of `locks[..headed]`. Reset to 0 when another waiter returns to
-    /// its earlier position, which may be further ahead.
+    /// The waiter is known to be first in line for each of `locks[..headed]`. `reset_head` sets this to 0 when another
+    /// waiter may be inserted ahead of this one.
     headed: usize,
     /// The index of the lock that was last found held, which is checked first.
     held: usize,
@@ -70,7 +70,7 @@ struct Progress {
 #[derive(Debug, Default)]
 struct Queue {
     holder: Holder,
-    /// Whether the key may have been deleted since `holder` was cached.
+    /// Set when the key is reported as possibly deleted, so that the deadlock search ignores the cached `holder`.
     is_deleted: bool,
     /// All waiters, in order of arrival.
     tickets: BTreeSet<Ticket>,
@@ -78,12 +78,11 @@ struct Queue {
     several: BTreeSet<Ticket>,
     /// The waiters that want the lock exclusively.
     exclusive: BTreeSet<Ticket>,
-    /// The earliest known deadline among the lock's leases. If the lock is found free after this deadline, the
-    /// hand-over to the next waiter is reported as an expiry, unless a release triggered it.
+    /// The earliest known deadline among the lock's leases. When the lock is found free, this is used to tell whether a
+    /// lease expired.
     ///
-    /// A change to the key outside the module makes the real deadline unknown. [`WaitTable::mark`] then stores 0, so
-    /// that a key which turns out to be missing counts as expired. For a deletion it stores `None`, since that is not
-    /// an expiry.
+    /// A change to the key outside the module makes the real deadline unknown. [`WaitTable::mark`] then stores `None`
+    /// for a deletion, which is not an expiry. For other changes it stores 0, so that a missing key counts as expired.
     deadline: Option<Deadline>,
     /// When the timer will check whether the lease has expired. This can be earlier than `deadline`, because a renewal
     /// does not postpone the check.
@@ -101,8 +100,8 @@ impl Queue {
     }
 }
 
-/// A re-entrant or `REQID` request is refused if its owner already has this many waiters for the lock. One hand-over
-/// may grant all such requests of an owner, so this limit bounds its work.
+/// `check_room` refuses a re-entrant or `REQID` request if its owner already has this many waiters for the lock. One
+/// hand-over may grant all such requests of an owner, so this limit bounds the cost of a hand-over.
 const MAX_OF_OWNER: usize = 100;
 
 /// The maximum number of queues that `contended` takes from each bucket of `WaitTable::long`. It bounds the cost of
@@ -308,8 +307,8 @@ impl<C: Client> WaitTable<C> {
             .is_some_and(|waiter| waiter.wait_state.is_abandoned(now))
     }
 
-    /// Whether a waiter is an [orphan](Orphans): a `QUEUE` request that subscribes to grant messages, whose connection
-    /// has closed, and that has not been retried since.
+    /// Whether a waiter is an [orphan](Orphans): a `QUEUE` request whose connection has closed, and that has not been
+    /// retried since. Only requests that opted in to receiving their grant by Pub/Sub can be orphans.
     pub(crate) fn is_orphan(&self, waiter: &Waiter<C>) -> bool {
         self.orphans.is_closed(waiter.client_id) && waiter.wait_state.grant_channel().is_some()
     }

@@ -1,4 +1,4 @@
-//! Offering a free lock to the head of its queue.
+//! Offering a lock to the head of its queue.
 
 use super::{Client, Ticket, WaitTable, Waiter};
 use crate::fence::{Fence, Token};
@@ -28,7 +28,7 @@ pub enum Offer<C> {
     Several(Ticket),
 }
 
-/// The grant of a freed lock to its first waiter, or of several locks to a multi-key waiter.
+/// The grant of a lock to its first waiter, or of several locks to a multi-key waiter.
 #[derive(Debug)]
 pub struct HandOver<C> {
     pub token: Token,
@@ -54,8 +54,8 @@ pub struct Granted<C> {
     pub rank: Rank,
     pub waiter: Waiter<C>,
     pub locks: Locks,
-    /// Which of the new owner's holds this request got, counting from 0. Each re-entry adds a hold, while duplicates of
-    /// a request share one.
+    /// Which of the new owner's holds this request got, counting from 0. Each re-entry adds a hold. A request that is
+    /// recognised as a duplicate shares the hold of the original.
     pub hold: usize,
 }
 
@@ -161,7 +161,7 @@ impl<C: Client> WaitTable<C> {
         Ok(self.accept(ticket, token, locks, now, max_ttl, fence))
     }
 
-    /// Builds the hand-over, and dequeues the granted waiter together with its owner's re-entries and duplicates.
+    /// Builds the hand-over, and dequeues the granted waiter and any requests of its owner that are granted with it.
     fn accept(
         &mut self,
         ticket: Ticket,
@@ -274,7 +274,7 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// Whether the table and all of its indexes are empty.
+    /// Whether no waiter or queue is left in the table or its indexes. Tests use it to detect leaks.
     #[cfg(any(test, feature = "models"))]
     pub(crate) fn holds_nothing(&self) -> bool {
         self.contended_len() == 0
