@@ -1,4 +1,4 @@
-//! The commands, one file each.
+//! The command handlers and the command table.
 
 mod acquire;
 mod contended;
@@ -25,7 +25,7 @@ use crate::locks::Locks;
 use module_api::Entry;
 pub(crate) use on_primary::OnPrimary;
 
-/// The module's first version. Table entries give it as the version that introduced their command.
+/// The module's first version, used as the `since` version of the commands that it introduced.
 pub(crate) const FIRST: &std::ffi::CStr = c"0.1.0";
 
 /// The module's command table, apart from the deprecated commands.

@@ -1,4 +1,4 @@
-//! Keeps a replica from changing locks when `lock.max-ttl` is set, even with `replica-read-only no`.
+//! Refuses the module's write commands on a replica where `lock.max-ttl` is set, even with `replica-read-only no`.
 
 use crate::error::Error;
 use crate::locks::Locks;

@@ -7,7 +7,7 @@ use crate::locks::Locks;
 use arguments::Word;
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, KeyUse, Reply, Spec};
 
-/// Acquires a lock, or re-enters it if the owner already holds it.
+/// Acquires or re-enters an exclusive lock.
 pub(crate) struct ReentrantAcquire;
 
 impl Command<Locks> for ReentrantAcquire {

@@ -10,7 +10,7 @@ use arguments::{Options, Word, owner, required};
 use lock::rules::Done;
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, KeyUse, Reply, Spec};
 
-/// Releases a lock. A lock that its owner has re-entered only has its hold count decremented.
+/// Releases a lock. A re-entered lock stays held until its hold count reaches zero.
 pub(crate) struct Release;
 
 impl Command<Locks> for Release {

@@ -4,8 +4,8 @@
 //! each third of the TTL, it extends the lease to at least a full TTL. It ends when the connection closes, when the
 //! lock is released or lost, when the server becomes a replica, or after `lock.watchdog-max-hold`.
 //!
-//! The holder treats its open connection as proof of its lease. So if this server cannot keep renewing, the engine
-//! closes the connection. It does so before the lease expires, unless the timer runs too late, as after a stall.
+//! If the server becomes a replica or keeps refusing writes, the engine warns the holder by closing its connection. It
+//! tries to do so before the lease expires, so that the holder has time to stop its work.
 
 use super::fence::Token;
 use super::lease::{Deadline, Ttl};
@@ -98,7 +98,7 @@ fn renewals(ttl: Ttl) -> u64 {
     1_000_000_u64.div_ceil(period_ms(ttl))
 }
 
-/// The key range of all watches on one hold.
+/// The range of `WatchKey`s that covers all watches on one hold.
 fn all_of(lock: Lock<'_>, token: Token) -> RangeInclusive<WatchKey> {
     let name = LockName::from(lock);
     (name.clone(), token, ClientId(0))..=(name, token, ClientId(u64::MAX))
@@ -128,7 +128,7 @@ pub struct WatchLimits {
     pub per_user: u64,
     /// The maximum number of renewals per second for one ACL user.
     pub renewals_per_user: u64,
-    /// The minimum TTL, which bounds how often one lease is renewed.
+    /// The minimum TTL of a `WATCHDOG` request. Shorter leases would need too frequent renewals.
     pub min_ttl_ms: u64,
     /// How long a watch lasts (`lock.watchdog-max-hold`). The time restarts if the connection asks for `WATCHDOG` on
     /// the same hold again.
@@ -158,7 +158,7 @@ impl WatchTable {
         self.watches.len()
     }
 
-    /// The watches of a database in key order, each with its key and connection.
+    /// The watches of a database as `(lock's key, connection, watch)`, ordered by the lock's key.
     pub fn in_db(&self, db: i32) -> impl Iterator<Item = (&[u8], ClientId, &Watch)> {
         let start_of = |db| {
             let first = LockName {

@@ -44,7 +44,7 @@ impl<'c, 'm> Part<'c, 'm> {
         }
     }
 
-    /// The request id stored for `owner`, if `owner` is a holder of this shared lock.
+    /// The request id stored for `owner` in a shared lock, if any.
     pub(super) fn request_of_share(&mut self, owner: Owner<'_>) -> Option<RequestIdBuf> {
         self.keys.request_of_share(self.lock, owner)
     }
@@ -144,7 +144,8 @@ pub(super) fn waiter(place: arguments::Place<'_>) -> Waiter {
     }
 }
 
-/// Drops the node's in-memory record of a quorum lock that `LOCK.RELEASE` or `LOCK.MRELEASE` has freed.
+/// If `LOCK.RELEASE` or `LOCK.MRELEASE` has freed a quorum lock, drops the node's in-memory copies of its leases, and
+/// notifies the next waiters.
 ///
 /// Call it only after a successful release. A key that is merely missing may have expired early because the clock
 /// jumped, and then the node must still honour its vote for the holder.
