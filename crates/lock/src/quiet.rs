@@ -1,4 +1,5 @@
-//! The quiet time: a server that may have lost locks grants none until their leases have expired.
+//! The quiet time: if `lock.max-ttl` is set, a server that may have lost locks pauses grants until their leases have
+//! expired.
 //!
 //! Grants can also be paused after a stall, in which the process did not run for over 2 seconds. A failover may have
 //! replaced the primary meanwhile, so it needs time to check that its replicas still follow it.
@@ -29,7 +30,7 @@ pub enum Doubt {
     Replaced { until: MonotonicMillis },
 }
 
-/// The state of the quiet time, during which the server grants no locks.
+/// Tracks why and for how long grants are paused (the quiet time).
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Quiet {
     until: Option<MonotonicMillis>,
@@ -115,8 +116,8 @@ impl Quiet {
         self.until = self.until.max(Some(MonotonicMillis(end)));
     }
 
-    /// For how many more milliseconds grants are paused, or 0 if the server may grant. The result is at least 1 while
-    /// `self.doubt` is set.
+    /// Returns the milliseconds left in the pause on grants, or 0 if the server may grant. While the end of the pause
+    /// depends on the replicas, the result is only an estimate, and is at least 1.
     pub fn left(self, now: Now) -> u64 {
         let of_doubt = match self.doubt {
             None => 0,
@@ -153,7 +154,8 @@ impl Quiet {
         self.is_suspended() || self.doubt.is_some()
     }
 
-    /// Ends the pause on grants, but leaves `self.doubt` unchanged. Returns whether a pause had been started.
+    /// Cancels the countdown of the pause on grants, even if it is suspended or has run out. Returns whether there was
+    /// a countdown. Leaves `self.doubt` unchanged.
     pub fn end(&mut self) -> bool {
         let was_suspended = mem::take(&mut self.suspended_ms) > 0;
         self.until.take().is_some() || was_suspended
@@ -173,7 +175,7 @@ pub(crate) fn with_drift(ms: u64) -> u64 {
 pub struct MaxTtl {
     /// The current limit, or 0 for no limit.
     ms: u64,
-    /// The previous, higher limit, and when the last lease granted under it expires.
+    /// The highest of the recently lowered limits, and the time by which the leases granted under them have expired.
     former: Option<(u64, MonotonicMillis)>,
 }
 
@@ -208,8 +210,8 @@ impl MaxTtl {
         }
     }
 
-    /// The highest limit under which a current lease may have been granted, in milliseconds, or 0 if there is no limit
-    /// now. Leases that were granted while there was no limit can be longer.
+    /// An upper bound on the TTL of current leases, in milliseconds, or 0 if there is no limit now. It allows for a
+    /// recently lowered limit, but not for leases that were granted while there was no limit.
     pub fn longest(self, now: MonotonicMillis) -> u64 {
         match self.former(now) {
             Some((ms, _)) if self.ms > 0 => ms.max(self.ms),
@@ -217,7 +219,6 @@ impl MaxTtl {
         }
     }
 
-    /// The previous limit, while a lease granted under it may still be running.
     fn former(self, now: MonotonicMillis) -> Option<(u64, MonotonicMillis)> {
         self.former.filter(|(_, end)| now < *end)
     }

@@ -1,8 +1,8 @@
 //! Orphans: `QUEUE` waiters whose connection has closed.
 //!
-//! The client may have crashed, or only lost a connection. So each orphan's client is prompted over Pub/Sub to retry,
-//! and the orphan is dropped unless the retry arrives within a second. Meanwhile the lock goes neither to the orphan
-//! nor to the waiters behind it.
+//! The client may have crashed, or only lost a connection. So it is prompted over Pub/Sub to retry, and the orphan is
+//! dropped unless the retry arrives within a grace period, normally one second. While an orphan is first in its queue,
+//! the lock is not handed over.
 //!
 //! All orphans of a connection share that grace period. A live client may need longer to retry thousands of requests,
 //! so the period restarts whenever an orphan with the same `NOTIFY` channel is retried.
@@ -23,8 +23,8 @@ const NOTIFY_AFTER_MS: u64 = 200;
 /// How long a client has to retry after it was prompted to, before its waiters are dropped.
 const GRACE_MS: u64 = 1_000;
 
-/// How long a client has to retry after the server stops pausing writes. It is longer than `GRACE_MS`, because clients
-/// may still be in a timeout or back-off.
+/// The grace period after a write pause, such as `CLIENT PAUSE`, ends. It is longer than `GRACE_MS`, because clients
+/// may still be waiting out a timeout or back-off.
 const GRACE_AFTER_PAUSE_MS: u64 = 3_000;
 
 /// One step of work on closed connections.
@@ -49,8 +49,8 @@ pub struct Orphans {
     /// The `NOTIFY` channels of clients that have recently reconnected and retried a request. Each maps to the time
     /// until which that client's other waiters are kept.
     returning: BTreeMap<Rc<[u8]>, MonotonicMillis>,
-    /// The size of `returning` after its expired entries were last removed. They are removed again once it has more
-    /// than doubled.
+    /// The size of `returning` after its expired entries were last removed. The next clean-up is due when the map has
+    /// grown to more than twice this size.
     returning_kept: usize,
     /// No grace period ends before this time. `writes_paused` sets it, since clients cannot retry while writes are
     /// paused.

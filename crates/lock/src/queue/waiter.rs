@@ -161,9 +161,8 @@ impl<C> Waiter<C> {
     /// Returns the Pub/Sub channel on which to send this waiter its grant, or `None` if the grant must be delivered in
     /// a reply.
     ///
-    /// No grant message is sent if the client is blocked, has not opted in, or wants a TTL that exceeds the
-    /// `MAX_TTL_PER_KEEP` bound. Nor is one sent to a client that missed an earlier grant, since it may not be
-    /// receiving messages.
+    /// The client must have opted in, and must not be blocked. Its TTL must be at most `MAX_TTL_PER_KEEP` times
+    /// `keep_ms`. A client that missed an earlier grant is excluded, since it may not be receiving messages.
     pub(crate) fn announces_on(&self) -> Option<&Rc<[u8]>> {
         let keep_ms = self.wait_state.unattended()?.keep_ms;
         if self.has_missed_grant || self.ttl.millis() > keep_ms.saturating_mul(MAX_TTL_PER_KEEP) {
@@ -174,9 +173,9 @@ impl<C> Waiter<C> {
 
     /// Returns the request's parameters, with the TTL that a grant at `now` would have.
     ///
-    /// A client that is told of the grant at once, by a reply or a Pub/Sub message, gets the requested TTL. Any other
-    /// client learns of the grant only by retrying, and may have died. So it gets a
-    /// [provisional lease](crate::unclaimed), which ends no later than the deadline for that retry.
+    /// A client that receives its grant in a reply or a grant message gets the requested TTL. Any other client must
+    /// retry to collect the grant, and may have died. So it gets a [provisional lease](crate::unclaimed), whose TTL is
+    /// at most the time left for that retry.
     pub fn granted(&self, now: MonotonicMillis, max_ttl: MaxTtl) -> Acquire<'_> {
         let ttl = self.wait_state.unattended().map_or(self.ttl, |kept| {
             let left = kept.until.0.saturating_sub(now.0);

@@ -1,9 +1,9 @@
 //! A Bloom filter that can tell, with one memory access, that a request is not in a segment of the replay cache.
 //!
-//! Nearly every request is new, so its lookup misses in every segment. Without the filter, a hash index that is 7/8
-//! full would treat one in four misses as a possible match, and follow two pointers into uncached memory.
+//! Nearly every request is new, so its lookup misses in every segment. Misses are costly without the filter: in a full
+//! segment's hash index, about one in four finds a false candidate, and reads uncached memory twice to reject it.
 
-/// A Bloom filter that sets four bits per fingerprint, all in the same word.
+/// A Bloom filter that sets up to four bits per fingerprint, all in the same word.
 #[derive(Debug)]
 pub(super) struct Filter(Box<[u64]>);
 

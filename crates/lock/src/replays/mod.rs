@@ -28,7 +28,7 @@ use std::hash::{BuildHasher, Hash};
 /// The minimum time for which a request is remembered, if memory allows.
 pub(crate) const KEPT_MS: u64 = 30_000;
 
-/// The age at which a segment is closed and a new one started.
+/// The age at which a segment stops taking new entries, even if it is not full.
 const SEGMENT_MS: u64 = 10_000;
 
 /// One segment may use at most `1 / MIN_SEGMENTS` of the memory limit. Smaller segments would slow lookups, which visit
@@ -55,7 +55,7 @@ pub(crate) enum Recorded {
     End,
 }
 
-/// Identifies a remembered request, together with its lock and owner.
+/// Identifies a remembered request among those with the same lock and owner.
 #[derive(Clone, Copy, Hash)]
 pub(crate) enum Subject<'a> {
     Acquire(RequestId<'a>),
