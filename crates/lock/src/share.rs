@@ -1,11 +1,11 @@
 //! The members of a shared lock's sorted set: who holds it, until when, and under which tokens.
 //!
 //! ```text
-//! member                              score
-//! lk1s                                0            says that the set is a lock
-//! o:<owner>                           deadline     of that holder, unix time in milliseconds
-//! t:<owner>                           -token       of that holder's grant
-//! r:<length of request>:<request>:<owner>  -token  if the grant was asked for with a request id
+//! member                      score      meaning
+//! lk1s                        0          marks the set as a lock
+//! o:<owner>                   deadline   when the owner's share expires, in Unix milliseconds
+//! t:<owner>                   -token     the share's fencing token
+//! r:<id length>:<id>:<owner>  -token     the id of the request that acquired the share, if it had one
 //! ```
 //!
 //! Deadlines have positive scores, tokens have negative scores, and the marker's score is zero. So a range query by
@@ -106,7 +106,7 @@ pub fn deadline_of_score(score: f64) -> Option<Deadline> {
         .then_some(Deadline(value))
 }
 
-/// Converts a score to an integer, if it is a whole number of at most 53 bits.
+/// Converts a score to an integer. `None` if the conversion is inexact, or the result needs more than 53 bits.
 fn whole(score: f64) -> Option<i64> {
     #[expect(
         clippy::cast_possible_truncation,
@@ -242,7 +242,7 @@ mod tests {
             prop_assert_eq!(deadline_of_score(exact(number)), Some(Deadline(number)));
         }
 
-        /// Members of different kinds, owners or requests are never the same.
+        /// Members of different kinds never collide, nor do `r:` members with different owners or request ids.
         #[test]
         fn members_are_told_apart(
             a in prop::collection::vec(any::<u8>(), 1..6),

@@ -10,22 +10,23 @@ const LONGEST_WAIT_MS: u64 = 24 * 60 * 60 * 1_000;
 pub struct Stats {
     /// Locks granted without waiting.
     pub grants: u64,
-    /// Re-entries: acquires that added a hold to a lock that their owner already held.
+    /// Re-entries of a lock by its holder. Those granted as part of a hand-over are not counted.
     pub reentries: u64,
     /// Retries of an acquire that was already granted, or of a release that was already processed.
     pub repetitions: u64,
-    /// Acquires that found the lock busy and could not wait. `QUEUE 0` is not counted.
+    /// Acquires that found the lock busy and could not wait, or whose `TOKEN` matched no hold. A withdrawal with
+    /// `QUEUE 0` is not counted.
     pub refusals: u64,
-    /// Holds released by their owner.
+    /// Holds released on request, including quorum votes that a coordinator undid.
     pub releases: u64,
     /// Releases that found no matching hold, and were not recognised as retries.
     pub stale_releases: u64,
     /// Leases renewed by their owner.
     pub renewals: u64,
-    /// Renewals answered with 0 or -1.
+    /// Renewal requests that found no matching hold.
     pub stale_renewals: u64,
-    /// Failed renewals and releases that named a token, which usually means that the owner lost its lock.
-    /// `Engine::count_loss` leaves out those that it can attribute to the owner's own earlier release.
+    /// Renewals and releases whose `TOKEN` suggests that the owner had lost its lock, as judged by
+    /// `Engine::count_loss`. Requests from quorum coordinators are not counted.
     pub lost_leases: u64,
     /// Locks granted to a waiter, for example after a release or an expiry.
     pub handovers: u64,
@@ -37,7 +38,7 @@ pub struct Stats {
     pub deadlocks: u64,
     /// Requests refused with `QUEUEFULL`, because a limit on waiters was reached.
     pub queue_full: u64,
-    /// Grants whose client disconnected before the reply.
+    /// Locks granted to a blocked client that disconnected without learning of the grant.
     pub undelivered: u64,
     /// Leases renewed by the watchdog.
     pub watchdog_renewals: u64,
@@ -47,15 +48,15 @@ pub struct Stats {
     pub stale_guards: u64,
     /// Locks that this server, as a quorum node, granted to coordinators.
     pub votes: u64,
-    /// Lock requests from coordinators that this server, as a quorum node, refused.
+    /// Lock requests from coordinators that this server, as a quorum node, refused with a nil reply.
     pub refused_votes: u64,
     /// `WATCHDOG` leases that the watchdog found gone, or could not renew in time.
     pub lost: u64,
-    /// Locks that the server evicted to free memory.
+    /// Locks written by this module that the server evicted to free memory. Always 0 on Redis 7.0.
     pub evicted: u64,
     /// The most requests that have waited at the same time.
     pub waiters_peak: usize,
-    /// How long granted requests had waited.
+    /// How long waiters were queued before they got their lock.
     pub waits: WaitTimes,
 }
 
@@ -74,7 +75,7 @@ impl WaitTimes {
         }
     }
 
-    /// The waiting time at this percentile. 0 if nobody waited.
+    /// The waiting time at this percentile. 0 if no wait has been recorded.
     pub fn percentile(&self, percent: f64) -> u64 {
         self.0
             .as_ref()

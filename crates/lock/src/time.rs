@@ -24,8 +24,7 @@ impl UnixMicros {
     }
 }
 
-/// A moment on the monotonic clock, in milliseconds since an arbitrary start. Waits are measured by
-/// it.
+/// A moment on the monotonic clock, in milliseconds since an arbitrary start. Used to time waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct MonotonicMillis(pub u64);
 

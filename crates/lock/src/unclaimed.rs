@@ -1,8 +1,8 @@
 //! Grants to `QUEUE` waiters that their clients have not yet claimed by retrying.
 //!
 //! The client must retry within its keep time, which is the argument of `QUEUE`. Until then the grant has a provisional
-//! lease: the remaining keep time, capped at `lock.max-ttl`. The first retry replaces that lease with the requested
-//! TTL.
+//! lease: the remaining keep time, capped at `lock.max-ttl`. The first retry normally replaces that lease with the
+//! requested TTL.
 //!
 //! The retry may thereby shorten the lease, which is safe only while no client relies on it. So a renewal, a re-entry
 //! or a release removes the grant from this table. A grant that is [sent by Pub/Sub](crate::announcements) has the
@@ -23,7 +23,7 @@ use std::hash::BuildHasher;
 /// A waiter's queue position, saved so that a retry can resume it.
 #[derive(Clone, Copy, Debug)]
 pub struct Rank {
-    /// The waiter's ticket number.
+    /// The waiter's arrival number, by which the queue is ordered.
     pub(crate) number: u64,
     pub(crate) since: MonotonicMillis,
 }
@@ -70,7 +70,7 @@ impl Unclaimed {
     }
 
     pub(crate) fn insert(&mut self, token: Token, grant: Provisional, now: MonotonicMillis) {
-        // Expire up to two entries per insert, so that the table cannot outgrow the periodic clean-up.
+        // The periodic clean-up may fall behind under load, so each insert also removes up to two expired entries.
         self.expire(now, 2);
         self.remove(token);
         self.ends.insert((grant.until, token));

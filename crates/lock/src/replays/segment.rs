@@ -20,9 +20,9 @@ pub(super) enum Kind {
 /// A remembered request and its result, in 16 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
-    /// The fingerprint of the request.
+    /// The request's hash (fingerprint). A `Released` entry whose acquire is unknown uses the hold's hash instead.
     pub(super) request: u64,
-    /// The value, with the kind in the lowest bits.
+    /// The result of `value` in the high bits, and the `Kind` in the low bits.
     packed: u64,
 }
 
@@ -44,7 +44,7 @@ impl Entry {
         }
     }
 
-    /// The request's result (a token or a reply), combined by XOR with the hash of its lock and owner. For a grant,
+    /// The request's result, such as a token, combined by XOR with the hash of its lock and owner. For a grant,
     /// this value is also the key in the `holds` index.
     pub(super) fn value(self) -> u64 {
         self.packed >> KIND_BITS
@@ -167,7 +167,7 @@ impl Segment {
         self.entries.get(position).copied()
     }
 
-    /// Marks a hold as released. False if it has no entry here.
+    /// Marks a hold as released. Returns false if this segment has no entry for it.
     pub(super) fn release(&mut self, hold: u64) -> bool {
         let position = self.holds.find(&self.entries, hold, Entry::value);
         let Some(entry) = position.and_then(|at| self.entries.get_mut(at)) else {
@@ -177,7 +177,7 @@ impl Segment {
         true
     }
 
-    /// Adds an entry to a segment that is not full, unless it is there already.
+    /// Adds `entry`, unless it equals the latest entry for its request. The segment must not be full.
     pub(super) fn push(&mut self, entry: Entry) {
         if self.by_request(entry.request) != Some(entry)
             && let Some(position) = Position::new(self.entries.len())

@@ -103,15 +103,15 @@ pub enum Acquired {
     Granted(Token, Write),
     /// A re-entry, which increments the hold count and keeps the token.
     Reentered(Token, Put),
-    /// A retry of a granted request, which gets the same token and restarts the lease. Carries the new deadline, or
-    /// `None` if the current lease lasts at least as long.
+    /// A retry of a granted request, which gets the same token and may extend the lease. Carries the new deadline,
+    /// or `None` if the current lease lasts at least as long.
     Repeated(Token, Option<Deadline>),
     /// The lock is held in a conflicting mode, is at its limit, or has waiters ahead of this request. Also returned if
     /// the owner already holds the lock and cannot re-enter it.
     Busy,
     /// The owner has [`MAX_HOLDS`] holds already.
     TooManyHolds,
-    /// No token is left to mint.
+    /// The next token would exceed `Token::MAX`.
     NoTokenLeft,
 }
 
@@ -220,6 +220,8 @@ fn acquire_held(
 }
 
 /// The result of a release or renewal. The discriminant is the integer reply.
+///
+/// `LOCK.NODE` reuses these integers, with slightly different meanings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum Done {

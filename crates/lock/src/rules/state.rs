@@ -17,8 +17,8 @@ pub enum LockState<'a> {
     Shared(Shares),
 }
 
-/// Identifies who reads a lock's state. A shared lock can have many holders, so only this owner's share and a summary
-/// are loaded.
+/// The request for which a lock's state is read. A shared lock can have many holders, so only this owner's share and a
+/// summary are loaded.
 #[derive(Clone, Copy, Debug)]
 pub struct Requester<'a> {
     pub owner: Owner<'a>,
@@ -45,7 +45,7 @@ pub struct Shares {
     pub own: Option<Share>,
     /// The number of holders. They are counted only for a request with `LIMIT`.
     pub count: Option<usize>,
-    /// The earliest deadline of any share.
+    /// The earliest deadline of any unexpired share.
     pub next_expiry: Deadline,
     /// The highest token of any share, including expired shares that are still stored.
     pub highest: Option<Token>,
@@ -62,7 +62,7 @@ impl Shares {
 /// One owner's share of a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Share {
-    /// The share's fencing token, or `None` if its `t:` member was manually removed from the sorted set.
+    /// The share's fencing token, or `None` if a manual edit of the sorted set has removed or corrupted it.
     pub token: Option<Token>,
     pub deadline: Deadline,
     /// Whether the share was granted under the requester's `REQID`, which makes the request a retry.
@@ -72,7 +72,7 @@ pub struct Share {
 /// The token and deadline of one owner's hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Own {
-    /// `None` for a lock that other software wrote, or for a share whose token was manually removed.
+    /// `None` for a lock that other software wrote, or for a share whose token was lost in a manual edit.
     pub token: Option<Token>,
     /// `None` if the lock never expires.
     pub deadline: Option<Deadline>,
