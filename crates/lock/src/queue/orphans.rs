@@ -23,7 +23,7 @@ const NOTIFY_AFTER_MS: u64 = 200;
 /// How long a client has to retry after it was prompted to, before its waiters are dropped.
 const GRACE_MS: u64 = 1_000;
 
-/// The grace period after a write pause, such as `CLIENT PAUSE`, ends. It is longer than `GRACE_MS`, because clients
+/// The grace period that follows a write pause, such as `CLIENT PAUSE`. It is longer than `GRACE_MS`, because clients
 /// may still be waiting out a timeout or back-off.
 const GRACE_AFTER_PAUSE_MS: u64 = 3_000;
 
