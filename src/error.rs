@@ -50,7 +50,7 @@ pub(crate) enum Error {
     MalformedProof(Printable),
     #[error("{code} {0}", code = .0.code())]
     NoProof(#[from] Rejection),
-    /// An error from the engine.
+    /// A lock operation was refused, for example because its key has the wrong type.
     #[error(transparent)]
     Refused(#[from] Refusal),
 }

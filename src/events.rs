@@ -3,8 +3,8 @@
 use module_api::{Context, EventClass, KeyChange, Module, Subscription, Topic};
 use std::ffi::CStr;
 
-/// The subscriptions that are active only while needed. Each one slows down the commands that cause its events, and
-/// lengthens the subscriber list that the server scans for all other events.
+/// The subscriptions that are active only while needed. Each one adds work to its own events, and lengthens a
+/// subscriber list that the server also scans for other events.
 ///
 /// Some servers cannot unsubscribe from keyspace events. There the subscription stays, and unneeded events are ignored.
 ///
@@ -80,9 +80,9 @@ const LOCKS_WITH_EVENT_DB_BUG: [Topic; 4] = [
     Topic::Slots,
 ];
 
-/// The event classes that can remove a lock or change its deadline. Sorted sets are included because `ZREM` can remove
-/// a holder of a shared lock. String events are not needed: a lock overwritten by `SET` is still held, and a new TTL
-/// also emits a generic event.
+/// The classes of keyspace events that can free a lock or shorten its lease. Sorted sets are included because `ZREM`
+/// can remove a holder of a shared lock. String events are not needed: a lock overwritten by `SET` is still held, and
+/// setting a TTL also emits a generic event.
 const CLASSES: [EventClass; 5] = [
     EventClass::Generic,
     EventClass::Expired,

@@ -27,7 +27,7 @@ impl Eviction {
         );
     }
 
-    /// Whether locks can be evicted, in which case the module needs key events to count them.
+    /// Whether locks can be evicted. If so, the module subscribes to key removals to count the evicted locks.
     pub(crate) fn is_possible(&self) -> bool {
         self.is_possible
     }

@@ -75,8 +75,8 @@ pub(crate) fn on_event(ctx: Context<'_>, locks: &mut Locks, event: &Event<'_>) {
     }
 }
 
-/// Gives the alias `lock.quorum-NAME` and the coordinator's `quorum.NAME` the same value. The most recently set value
-/// wins. At load time the order is unknown, so `quorum.NAME` wins unless it has its default value.
+/// Gives the alias `lock.quorum-NAME` and the coordinator's `quorum.NAME` the same value. The alias wins if it has
+/// changed since the last synchronization. At load time, however, a non-default `quorum.NAME` takes precedence.
 fn sync(
     ctx: Context<'_>,
     locks: &mut Locks,

@@ -72,8 +72,8 @@ impl Facts {
         self.is_replica || self.replicas > 0
     }
 
-    /// Builds the sentence that tells the operator how to apply `settings`. The sentence asks for neither
-    /// `CONFIG REWRITE` nor a restart: a rewrite can keep the server from starting, and a restart can lose data.
+    /// Builds the sentence that tells the operator how to apply `settings`. It deliberately does not suggest
+    /// `CONFIG REWRITE`, which can keep the server from starting, or an immediate restart, which can lose data.
     fn remedy(&self, settings: &[&str]) -> String {
         if self.settings.is_some() {
             format!("Send CONFIG SET {}.", settings.join(" "))

@@ -32,8 +32,8 @@ const COMPARED: [&str; 9] = [
     "quorum.nodes",
 ];
 
-/// Further settings, checked to warn if a restart would undo them. They may differ between servers, so
-/// `LOCK.DOCTOR SETTINGS` omits them.
+/// Settings that `examine` reads in addition to `COMPARED`, to warn if a restart would undo them. They may differ
+/// between servers, so `LOCK.DOCTOR SETTINGS` omits them.
 const UNCOMPARED: [&str; 3] = ["replica-read-only", "timeout", "tcp-keepalive"];
 
 /// Builds the lines of `LOCK.DOCTOR`: first the problems, or [`HEALTHY`] if there are none, and then the informational
@@ -65,8 +65,7 @@ pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
     [problems, notes].concat()
 }
 
-/// The names and values of the settings that determine whether locks are safe in a crash or failover. Settings that
-/// cannot be read are omitted.
+/// The names and values of the settings that `LOCK.DOCTOR SETTINGS` reports. Settings that cannot be read are omitted.
 pub(crate) fn settings(ctx: Context<'_>, locks: &Locks) -> Vec<(&'static str, String)> {
     let mut settings = vec![
         ("lock.max-ttl", locks.max_ttl_ms.to_string()),
@@ -97,8 +96,8 @@ fn facts(ctx: Context<'_>, locks: &Locks) -> Facts {
     let is_rewriting = is_set(c"persistence", c"aof_rewrite_in_progress")
         || is_set(c"persistence", c"aof_rewrite_scheduled");
     Facts {
-        // Use the settings instead of `Context::may_evict`. A replica does not evict, so that flag does not show
-        // whether it would evict after a promotion.
+        // Use the settings instead of `Context::may_evict`. By default a replica does not evict, so that flag does not
+        // show whether it would evict after a promotion.
         may_evict: is_set(c"memory", c"maxmemory") && policy.as_deref() != Some("noeviction"),
         evicted: locks.engine.stats.evicted,
         append_only: if !ctx.has_aof() {

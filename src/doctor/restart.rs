@@ -6,8 +6,8 @@ use super::advice::{AppendOnly, NOTE, SWITCH_ON};
 use super::startup::{Directive, Origin, Startup};
 use std::path::Path;
 
-/// The start of the note about an unsafe `CONFIG REWRITE`. `redis-lock failover` looks for this text in the output of
-/// `LOCK.DOCTOR`, and refuses a server that reports it.
+/// The start of the note about an unsafe `CONFIG REWRITE`. Keep the text stable: the `redis-lock` CLI looks for it in
+/// the output of `LOCK.DOCTOR`.
 const REWRITE_BREAKS_START: &str = "Note: CONFIG REWRITE would keep this server from starting";
 
 /// The settings that [`unsaved`] compares with the startup configuration, each with its default value.
@@ -74,7 +74,7 @@ pub(super) fn unsaved(
     })
 }
 
-/// The value of a setting of this module on its `loadmodule` line.
+/// Looks for the value of a `lock.*` setting among the arguments of the `loadmodule` lines.
 fn load_argument<'s>(startup: &'s Startup, name: &str) -> Option<&'s str> {
     let name = name.strip_prefix("lock.")?;
     let modules = startup.directives.iter();
@@ -147,8 +147,8 @@ fn elsewhere(startup: &Startup) -> impl Iterator<Item = (&Directive, &'static st
         })
 }
 
-/// Describes `line` if it is a `loadmodule` or `user` directive, and returns `None` otherwise. `CONFIG REWRITE` always
-/// writes these directives, and the server fails to start if the same module or user is declared twice.
+/// Describes `line` if it is a `loadmodule` or `user` directive. The server fails to start if the same module or user
+/// is declared twice.
 fn allowed_once(line: &Directive) -> Option<String> {
     let first = line.values.first()?;
     match line.name.as_str() {

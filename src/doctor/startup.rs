@@ -31,7 +31,7 @@ pub(super) struct Directive {
 #[derive(Default)]
 pub(crate) struct Startup {
     pub(super) has_file: bool,
-    /// All directives, in the order in which the server applies them.
+    /// The directives in the order in which the server applies them, with each `include` expanded in place.
     pub(super) directives: Vec<Directive>,
     /// The names of the sources that could not be read.
     pub(super) unreadable: Vec<String>,

@@ -32,7 +32,7 @@ pub(crate) struct Holders {
     /// The holders selected by `COUNT` or `TOKEN`.
     pub(crate) some: Vec<Holder>,
     pub(crate) is_shared: bool,
-    /// The storage format: `module`, `plain` or `hash`.
+    /// The storage format: `module`, `plain` or `hash`. Empty if the key does not exist.
     pub(crate) layout: &'static str,
 }
 

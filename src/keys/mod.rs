@@ -53,8 +53,8 @@ pub(crate) struct Keys<'c> {
     /// The currently selected database. The client's original database, `client_db`, is selected again on drop.
     db: i32,
     client_db: i32,
-    /// Whether the server accepts writes, or `None` if that is not known yet. One probe is enough, since a server that
-    /// refuses writes does so for all keys.
+    /// Whether writes are allowed, or `None` if that is not known yet. The result of a probe is cached here, since a
+    /// server that refuses writes does so for all keys.
     accepts_writes: Option<bool>,
     /// How many more calls of `state` may remove expired holders from a shared lock. Starts at `MAX_CLEANUPS`.
     cleanups_left: u32,
@@ -79,7 +79,7 @@ impl<'c> Keys<'c> {
         }
     }
 
-    /// Creates the keyspace for a timer run that must not write, as during a pause.
+    /// Creates the keyspace for a timer callback that must not write, for example during `CLIENT PAUSE`.
     pub(crate) fn read_only(ctx: Context<'c>) -> Self {
         let mut keys = Self::new(ctx);
         keys.accepts_writes = Some(false);
