@@ -4,9 +4,9 @@
 //! ahead depend on the same holders.) A request that would close a cycle is refused at once, since none of the owners
 //! in the cycle could proceed.
 //!
-//! The graph's nodes are owners, not connections, so an owner should stand for one thread of work. A search stays
-//! within one database and one ACL user. Other applications can therefore reuse owner names, and errors never reveal
-//! their keys.
+//! The graph's nodes are owners, not connections, so an owner should stand for one thread of work. A search follows
+//! only the waiters of the requester's database and ACL user. Applications with another database or user can therefore
+//! reuse owner names, and a `DEADLOCK` error does not reveal what they wait for.
 //!
 //! If each owner is one thread of work, there are no false positives. But some deadlocks are missed. For example:
 //!
@@ -26,7 +26,7 @@ use super::time::UnixMillis;
 use super::users::User;
 use std::collections::{HashSet, VecDeque};
 
-/// The maximum number of keys and waits that one search visits.
+/// The step budget of one search. Visiting a `Wait` costs one step, as does checking an owner in `waiting_sharers`.
 pub(super) const MAX_STEPS: usize = 500;
 
 /// The maximum number of shared locks that the pre-check `may_be_waited_for` reads. If more would have to be read, the
@@ -105,8 +105,8 @@ pub(super) fn own_cycle(owner: Owner<'_>, lock: &[u8]) -> String {
 /// Whether another request may be waiting for a lock that the new waiter's owner holds. If not, no cycle is possible,
 /// and the search can be skipped.
 ///
-/// Returns true without checking if more than `MAX_SHARED_CHECKED` shared locks would have to be read, since that would
-/// cost more than the search.
+/// To stay cheaper than the search, this returns true without checking if it would have to read more than
+/// `MAX_SHARED_CHECKED` shared locks.
 fn may_be_waited_for<C: Client>(
     table: &WaitTable<C>,
     keys: &mut impl Keyspace,
@@ -131,7 +131,7 @@ struct Search<'a, C: Client> {
     /// The owners that the search has already visited.
     seen: HashSet<OwnerBuf>,
     waits: VecDeque<Wait>,
-    /// How many more keys and waits may be visited.
+    /// What is left of the step budget.
     left: usize,
 }
 

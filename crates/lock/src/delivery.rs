@@ -37,7 +37,7 @@ pub struct Grant {
 }
 
 impl Grant {
-    /// Records that the reply was sent to the client.
+    /// Records that the reply is being passed to a connected client, so that the grant is not undone.
     pub fn mark_delivered(&self) {
         self.receipt.0.set(true);
     }

@@ -104,7 +104,7 @@ pub(crate) fn constant(bytes: &'static [u8]) -> Str<'static> {
         made.push((bytes, string));
         raw
     });
-    // SAFETY: the string is freed only at unload, after which no module code runs.
+    // SAFETY: the string is freed only by `free_constants` as the module is unloaded, and is not used after that.
     unsafe { Str::from_raw(raw) }
 }
 
@@ -148,7 +148,7 @@ impl Clone for OwnedStr {
 
 impl Drop for OwnedStr {
     fn drop(&mut self) {
-        // SAFETY: we own the string, no context tracks it, and it is freed only here.
+        // SAFETY: we own one reference to the string. No context tracks that reference, and it is released only here.
         unsafe { api!(RedisModule_FreeString(ptr::null_mut(), self.0)) }
     }
 }

@@ -1,11 +1,13 @@
 //! The module's single timer. It is stopped soon after no work is scheduled, because the server refuses to unload a
 //! module with a pending timer.
 //!
-//! It combines a server timer with a high-resolution [`Precise`] timer, if the system provides one. The work is done in
-//! the server timer's callback, because only that callback gets a context that may write. When the precise timer
-//! expires, it just makes the server timer fire immediately. The server timer follows the wall clock, and is late if
-//! that is set back. The precise timer follows the monotonic clock, and is late for lease expiries if the wall clock is
-//! set forward.
+//! It combines a server timer with a high-resolution [`Precise`] timer, if the system provides one. When the precise
+//! timer expires, it just makes the server timer fire immediately. The work is done in the server timer's callback,
+//! because the precise timer's callback has no context that may write.
+//!
+//! Changing the wall clock can make either timer late. Setting it back delays the server timer, which follows that
+//! clock. Setting it forward can expire a lease before the precise timer fires, since that timer follows the monotonic
+//! clock.
 
 use super::api::api;
 use super::clock::{monotonic_clock, wall_clock};
@@ -28,7 +30,7 @@ pub(crate) struct Timer<M> {
     armed: Option<Armed>,
     /// The last requested wake-up, kept to skip rearming when it has not changed.
     set_for: Wakeup,
-    /// Whether the last call of `Module::on_timer` could not finish its work because the server refused writes.
+    /// Set when `Module::on_timer` reports that the server refuses writes, so that the next attempt is delayed.
     are_writes_refused: bool,
     /// The high-resolution timer. It is created on first use, so that an idle module opens no file descriptor. Contains
     /// `None` if the system cannot provide one.
@@ -133,9 +135,10 @@ impl<M: Module> Timer<M> {
             armed.stop(ctx);
         }
         self.armed = Some(Armed::new::<M>(ctx, now, wait));
-        // Also set the precise timer, because the server timer alone can fire late. A zero delay uses only the server
-        // timer. If the timer callback itself asks for a zero delay, the server waits a millisecond, so work that stays
-        // due cannot cause a busy loop.
+        // Also set the precise timer, because the server timer alone can fire late.
+        //
+        // Skip this for a zero delay. If `on_fire` rearms with a zero delay, the server waits a millisecond, which
+        // keeps unfinished work from causing a busy loop.
         if wait > 0
             && let Some(precise) = self
                 .precise

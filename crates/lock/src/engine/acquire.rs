@@ -127,9 +127,9 @@ impl<C: Client> Engine<C> {
     /// Runs the checks that do not depend on the lock's state: the TTL must be within `lock.max-ttl`, and the replicas
     /// must have confirmed that they still follow this primary.
     ///
-    /// If grants are paused regardless of the replicas, as after a restart, the replica check applies only to a
-    /// re-entry with `TOKEN`, which would extend its lease at once. Other requests are not granted during the pause, so
-    /// they may join the queue without the check.
+    /// The replica check is skipped while grants are paused anyway, as after a restart, so that the request can join
+    /// the queue. A re-entry with `TOKEN` (`held_by`) is always checked, since it can extend its lease during the
+    /// pause.
     fn check_request(&self, request: &Request<'_>, now: Now) -> Result<(), Refusal> {
         self.check_ttl(request.asked.ttl)?;
         if request.held_by.is_some() || self.quiet.left_without_doubt(now) == 0 {
@@ -151,8 +151,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Adjusts `decision` for a server that is out of memory. A retry may still get its earlier grant, and a `QUEUE`
-    /// request may keep waiting or withdraw. Any other request fails with `OOM`.
+    /// Adjusts `decision` for a server that is out of memory, where new requests to acquire a lock fail with `OOM`. A
+    /// retry may still get its earlier grant, and a `QUEUE` request that is already queued may continue or withdraw.
     fn without_memory(
         &self,
         lock: Lock<'_>,

@@ -74,8 +74,9 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Notifies a `QUEUE` waiter of its grant over Pub/Sub, if it gave a channel, and prepares for its retry. Does
-    /// nothing if the waiter's client is blocked, because that client gets an ordinary reply.
+    /// Notifies a `QUEUE` waiter of its grant over Pub/Sub, if it gave a channel. Also records what its client needs to
+    /// collect the grant by retrying (see `await_claim`). Does nothing for a blocked client, which gets an ordinary
+    /// reply.
     pub(super) fn publish_grant(
         &mut self,
         keys: &mut impl Keyspace,

@@ -91,9 +91,11 @@ impl<C: Client> Engine<C> {
     /// Whether the lock has a first waiter that may be offered the lock now. Removes waiters from the front of the
     /// queue if they have expired or fail `check_waiter`.
     ///
-    /// Returns false if the first waiter's client has yet to reconnect. If the work budget `self.steps` has run out,
-    /// schedules a recheck and returns false. Also returns false while grants are paused (the quiet time). That needs
-    /// no recheck, since all queues are rechecked when the quiet time ends.
+    /// Hand-overs are postponed, and the result is false, in these cases:
+    ///
+    /// - Grants are paused (the quiet time). All queues are rechecked when the pause ends.
+    /// - The work budget `self.steps` has run out. The timer then rechecks this lock.
+    /// - The first waiter expects its grant by Pub/Sub, but its connection has closed (`is_orphan`).
     fn has_permitted_head(&mut self, keys: &mut impl Keyspace, name: &LockName, now: Now) -> bool {
         if self.quiet.left(now) > 0 {
             return false;
@@ -280,8 +282,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Fails with a cluster redirection if any of `locks` now belongs to another node. Checks only if waiters have been
-    /// redirected since the timer last ran.
+    /// Fails if any of `locks` now belongs to another cluster node. Checks only if waiters were recently redirected
+    /// (`has_redirected`).
     ///
     /// While a slot migrates, the server accepts a command if its keys still exist here. But a key can vanish after
     /// that check, because it expires or an earlier command of the transaction releases it. The lock's waiters are then

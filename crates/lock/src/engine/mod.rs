@@ -5,7 +5,8 @@
 //! waiter, and a request that must wait joins the queue in the same step.
 //!
 //! To keep the server responsive, bulk work runs in order, in slices of [`SLICE`] steps. Work that does not fit in one
-//! slice is [scheduled](Engine::next_wakeup) for the timer, and the server serves other clients in between.
+//! slice is [scheduled](Engine::next_wakeup) for the timer. The timer runs slices for a limited time, and then lets the
+//! server serve other clients.
 
 mod acquire;
 mod deliver;
@@ -79,8 +80,8 @@ pub struct Engine<C: Client> {
     /// a [provisional lease](crate::unclaimed). The retry uses this table to switch to the requested TTL, or to get its
     /// queue position back if the lease has already expired.
     unclaimed: Unclaimed,
-    /// Grants to blocked clients whose replies the server has not sent yet. If a client disconnects first, and no retry
-    /// has received the grant, it moves to `undelivered`.
+    /// Tracks grants to blocked clients whose replies the server has not sent yet, to detect grants that reach no
+    /// client.
     in_flight: InFlight,
     /// Grants that reached no client. `return_undelivered` releases them, so that the lock does not stay unused for a
     /// whole lease. For a `QUEUE` request, it leaves the client time to retry instead.
@@ -120,7 +121,8 @@ impl<C: Client> Default for Engine<C> {
 }
 
 impl<C: Client> Engine<C> {
-    /// Runs pending hand-overs for `lock` before a command reads it, so that a new request cannot overtake its waiters.
+    /// Runs one batch of the pending hand-overs for `lock`, so that a command does not find the lock free just because
+    /// the timer has yet to grant it to a waiter.
     pub fn catch_up(&mut self, keys: &mut impl Keyspace, lock: Lock<'_>, now: Now) {
         self.steps = SLICE;
         self.catch_up_in_slice(keys, lock, now);
@@ -152,8 +154,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Fails with `NOREPLICAS` while the replicas have yet to confirm that they still follow this primary. No lease may
-    /// be extended then, since a new primary could be waiting for this server's leases to expire.
+    /// Fails with `NOREPLICAS` while this primary is unsure whether its replicas still follow it. No lease may be
+    /// extended then, since a new primary could be waiting for this server's leases to expire.
     fn check_confirmed(&self, now: Now) -> Result<(), Refusal> {
         if self.quiet.is_unconfirmed(now) {
             Err(Refusal::Unconfirmed)
@@ -174,7 +176,7 @@ impl<C: Client> Engine<C> {
             .check_room(caller.client_id(), &user, ttl, locks)
     }
 
-    /// Starts renewing a lease for as long as the caller's connection is open.
+    /// Starts the watchdog's renewals of a lease, and ties them to the caller's connection.
     fn watch(
         &mut self,
         lock: Lock<'_>,
