@@ -10,9 +10,8 @@ use crate::rules::Acquire;
 use crate::time::{MonotonicMillis, Now};
 
 impl<C: Client> Engine<C> {
-    /// If this request retries an [orphaned](crate::queue::Orphans) `QUEUE` waiter, whose connection has closed,
-    /// attaches that waiter to the caller's connection. Also schedules a recheck then, since the lock may have become
-    /// free meanwhile.
+    /// If this request retries an [orphaned](crate::queue::Orphans) `QUEUE` waiter, attaches that waiter to the
+    /// caller's connection and schedules a recheck. The lock may have become free while the waiter had no connection.
     #[cold]
     pub(super) fn adopt(
         &mut self,

@@ -70,9 +70,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Removes a request from the queue after a retry of it was granted directly, so that it is not granted twice. This
-    /// happens only if the owner already held the lock, and the request was queued because grants were paused (the
-    /// quiet time).
+    /// Removes a holder's `QUEUE` request that was held back while grants were paused (the quiet time). Call it when a
+    /// retry of the request has been granted, so that the queued request is not granted as well.
     pub(super) fn leave_held_back(&mut self, lock: Lock<'_>, asked: &Acquire<'_>) {
         if !self.waits.held_back.is_empty()
             && let Some(ticket) = self.place_of(lock, asked)
@@ -85,7 +84,7 @@ impl<C: Client> Engine<C> {
     }
 
     /// Processes one batch of the re-entries and retries that were queued while grants were paused (the quiet time).
-    /// Does nothing until that pause is over. Returns false if the server refuses writes.
+    /// Does nothing until that pause is over. Returns false if a request must wait because the server refuses writes.
     pub(super) fn resume_held_back(&mut self, keys: &mut impl Keyspace, now: Now) -> bool {
         while self.steps > 0
             && let Some(&ticket) = self.waits.held_back.first()
@@ -103,9 +102,8 @@ impl<C: Client> Engine<C> {
         true
     }
 
-    /// Grants or refuses one re-entry or retry that was queued while grants were paused. A client that is not blocked
-    /// is prompted to retry instead. If the owner no longer holds the lock, the request stays queued as an ordinary
-    /// waiter.
+    /// Resumes one re-entry or retry that was queued while grants were paused. If the owner no longer holds the lock,
+    /// the request stays queued as an ordinary waiter.
     fn resume(&mut self, keys: &mut impl Keyspace, ticket: Ticket, name: &LockName, now: Now) {
         let (lock, monotonic) = (name.as_lock(), now.monotonic.as_millis());
         let Some(waiter) = self.waits.waiter(ticket) else {
@@ -130,8 +128,8 @@ impl<C: Client> Engine<C> {
         let Some(waiter) = self.waits.leave(ticket) else {
             return;
         };
-        // If no client is blocked on the request, only prompt it to retry. If we added a hold now and the client never
-        // came back, nobody would release that hold.
+        // If no client is blocked on the request, leave the grant to the client's next retry. If we added a hold now
+        // and the client never came back, nobody would release that hold.
         if waiter.wait_state.unattended().is_some() {
             return notify(keys, &waiter);
         }

@@ -64,9 +64,9 @@ impl<C: Client> Engine<C> {
         let done = match decision {
             Released::Ended(ended, remainder) => {
                 self.stats.releases += 1;
-                // If this was the owner's last hold, remember that its token has ended, but only if a duplicate request
-                // could be recognised later. A duplicate of this release is recognised by its token, and a duplicate of
-                // the acquire by its request id.
+                // When the owner's last hold ends, remember its token, so that late duplicates get the right reply. A
+                // duplicate release is matched by `TOKEN`, and a duplicate acquire by `REQID`. If neither option was
+                // used, there is no need to remember the token.
                 let may_return = token.is_some() || state.may_have_request();
                 if let Some(ended) = ended.filter(|_| may_return && remainder.is_last()) {
                     self.replays.note_ended(lock, owner, ended, monotonic);
@@ -84,8 +84,8 @@ impl<C: Client> Engine<C> {
                 Done::Yes
             }
             missed => {
-                // No hold matches the owner and token. Report success anyway if this request repeats a recent release
-                // of the same token, and neither request has a `REQID`.
+                // No hold matches the owner and token. The client may be resending a release whose reply was lost, and
+                // should then get success again. Without a `REQID`, such a duplicate is recognised by its token.
                 let is_done = token
                     .filter(|_| request.is_none())
                     .is_some_and(|token| self.replays.was_released_without_id(lock, owner, token));
@@ -109,9 +109,9 @@ impl<C: Client> Engine<C> {
         Ok(done)
     }
 
-    /// Called after a failed release or renewal. Increments `lost_leases` if the request named a token, unless that
-    /// token is known to have been released. A token that was released with both `TOKEN` and `REQID` still counts as
-    /// lost, because an operator's forced release uses those options.
+    /// Counts a failed release or renewal in `lost_leases`, if it named a token that the holder is not known to have
+    /// released. An earlier release with both `TOKEN` and `REQID` is not attributed to the holder, because an
+    /// operator's forced release has that form.
     pub(super) fn count_loss(&mut self, lock: Lock<'_>, owner: Owner<'_>, token: Option<Token>) {
         let is_lost =
             token.is_some_and(|token| !self.replays.was_released_without_id(lock, owner, token));

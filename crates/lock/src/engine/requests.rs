@@ -72,11 +72,11 @@ pub enum Wait<'a> {
 pub struct Request<'a> {
     pub asked: Acquire<'a>,
     pub wait: Wait<'a>,
-    /// Whether the watchdog is to renew the lease for as long as the connection lives.
+    /// `WATCHDOG`: whether the server should renew the lease on the client's behalf.
     pub watch: bool,
     /// `TOKEN`: re-enter only the hold with this token. Such a request never makes a new grant, and never waits.
     pub held_by: Option<Token>,
-    /// Whether the server's memory is full. If so, new requests and re-entries get `OOM`.
+    /// Whether the engine should refuse new requests and re-entries with `OOM`, because the server's memory is full.
     pub is_out_of_memory: bool,
 }
 

@@ -112,9 +112,9 @@ impl<C: Client> Engine<C> {
         if !self.resume_held_back(keys, now) {
             return false;
         }
-        // Take the list of due locks once, instead of looping until none is due. The server's cached clock does not
-        // advance during this callback, so a key that has expired by our clock may still exist, and its lock would be
-        // due again and again. The next timer run rechecks it.
+        // Take the list of due locks once, instead of looping until none is due. The server's cached clock may stand
+        // still during this callback, so a key that has expired by our clock may still exist, and its lock would be due
+        // again and again. The next timer run rechecks it.
         self.steps = SLICE;
         let mut due = self.waits.take_due(now.wall.as_millis(), SLICE).into_iter();
         while let Some(name) = due.next() {

@@ -12,7 +12,7 @@ use std::iter;
 const WRITES_REFUSED: &str = "the server refuses writes";
 
 /// After the server has stalled, how long the watchdog waits for the replicas to confirm that they still follow this
-/// primary. Healthy replicas need two ticks of the server's cron for that.
+/// primary. That usually takes up to two ticks of the server's cron. See `next_attempt` for when this limit applies.
 const CONFIRMATION_MS: u64 = 500;
 
 /// The interval between renewal attempts while the watchdog waits for the replicas after a stall (see

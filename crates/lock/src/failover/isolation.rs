@@ -33,7 +33,7 @@ pub struct Replication {
 }
 
 impl Replication {
-    /// Whether enough replicas are connected to meet `min-replicas-to-write`, counting even those that do not respond.
+    /// Whether enough replicas are online to meet `min-replicas-to-write`, counting even those that do not respond.
     pub fn has_enough_connections(&self) -> bool {
         self.acknowledged.len() >= self.needed
     }

@@ -35,7 +35,7 @@ pub struct Failover {
     pub isolation: Isolation,
     /// Whether this server has been in sync with a primary since it started.
     has_synced: bool,
-    /// When this primary last had enough replicas to meet `min-replicas-to-write`.
+    /// When `saw_majority` last recorded that this primary had enough replicas. Cleared at demotion.
     majority_at: Option<Now>,
     demotion: Option<Result<Demotion, Rejection>>,
     promotion: Option<Promotion>,
@@ -55,7 +55,7 @@ struct Demotion {
 struct Promotion {
     at: Now,
     max_gap_ms: u64,
-    /// The time from the promotion until the server first met `min-replicas-to-write`, or `None` if it has not yet.
+    /// The time from the promotion until `Failover::saw_majority` first recorded enough replicas. `None` until then.
     gap_ms: Option<u64>,
 }
 
@@ -65,10 +65,10 @@ pub struct OldPrimary {
     pub end: Position,
     pub highest_token: u64,
     /// Whether the server had paused grants because it might be missing locks (the quiet time). A pause that is only
-    /// due to [losing its replicas](crate::quiet::Doubt) does not count, since that happens in every failover.
+    /// due to [losing its replicas](crate::quiet::Doubt) does not count, since that is normal in a planned failover.
     pub is_quiet: bool,
     pub has_max_ttl: bool,
-    /// Whether the server was demoted inside `MULTI`. If so, the offset in `end` does not include the writes of that
+    /// Whether the server was demoted inside `MULTI`. If so, the offset in `end` may not include the writes of that
     /// transaction.
     pub is_in_transaction: bool,
 }

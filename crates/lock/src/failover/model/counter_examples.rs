@@ -43,7 +43,7 @@ fn of_returns() -> Vec<Example> {
     let granted = &[Wait(QUIET), Acquire(1)];
     let returned = &[Follow(2, 0), Wait(2_000), Acquire(0)];
 
-    // In these histories, server 1 grants the lock after replacing server 0. Server 0 must not grant it too.
+    // In the next six histories, server 1 grants the lock after replacing server 0. Server 0 must not grant it too.
     add(Rule::LostMajority, &[replaced, granted, returned]);
     add(Rule::ThirdServer, &[replaced, granted, returned]);
     add(
@@ -149,9 +149,9 @@ fn of_proofs() -> Vec<Example> {
         &[first, &[Promote(1), Follow(2, 1), Sync(0)], carry],
     );
 
-    // Server 2 is promoted, and gets server 0 (`with_old`) or server 1 (`with_new`) as its replica, which lets it grant
-    // or renew the lock. A planned failover from server 0 to server 1 follows. Server 1 must keep grants paused,
-    // because it may not know of server 2's lease.
+    // Server 2 is promoted and gains a replica, so it can write. A planned failover from server 0 to server 1 follows,
+    // after which server 1 must keep grants paused. In `with_old`, the replica is server 0, and server 2 grants the
+    // lock just after the failover. In `with_new`, the replica is server 1, which misses a renewal on server 2.
     let with_old = &[Cut(1), Promote(2), Follow(0, 2), Wait(QUIET - LAG)];
     add(
         Rule::OnePrimary,

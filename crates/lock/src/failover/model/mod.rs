@@ -161,8 +161,8 @@ fn a_primary_that_nobody_can_have_replaced_does_not_pause() {
     }
 }
 
-/// No random history leads to two holders or a falling token. About half of the histories are variations of the
-/// counter-examples, since a flaw in the rules is likely to resemble a known one.
+/// No random history leads to a falling token, or to two holders for longer than `MAX_CLOCK_OFFSET_MS`. About half of
+/// the histories are variations of the counter-examples, since a flaw in the rules is likely to resemble a known one.
 #[test]
 fn random_histories_have_one_holder_and_rising_tokens() {
     let number =
