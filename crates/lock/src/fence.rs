@@ -59,15 +59,15 @@ const MAX_PROPOSED_AHEAD: u64 = 24 * 60 * 60 * 1_000_000;
 #[derive(Clone, Debug, Default)]
 pub struct Fence {
     highest: u64,
-    /// The highest token with which this server, as a quorum node, has granted a lock to a coordinator.
+    /// The highest token that `voted` has recorded.
     highest_voted: u64,
     /// The highest token of each lock. It is created on first use, and only quorum nodes use it.
     by_lock: Option<ByLock>,
 }
 
 /// The highest token per lock, on a quorum node. Locks are grouped into buckets by key hash, and each bucket stores one
-/// token. Locks in the same bucket raise each other's tokens. All nodes use the same hash function, so the same locks
-/// collide on every node, and the nodes can still agree on a token.
+/// token. Locks in the same bucket raise each other's tokens. The hash has a fixed seed, so nodes that run the same
+/// build have the same collisions, and can still agree on a token.
 #[derive(Clone, Debug, Default)]
 struct ByLock {
     highest: HashMap<u64, u64>,
@@ -88,7 +88,7 @@ impl ByLock {
         highest.map_or(self.floor, |highest| self.floor.max(*highest))
     }
 
-    /// Raises the lock's bucket to `token`, unless the token is so far ahead that it must be forged.
+    /// Raises the lock's bucket to `token`, unless the token is so far ahead of `now` that it is treated as forged.
     fn note(&mut self, lock: Lock<'_>, token: Token, now: UnixMicros) {
         if !Fence::is_forged(token, now) {
             let highest = self.highest.entry(Self::number(lock)).or_default();
@@ -112,8 +112,8 @@ impl Fence {
     }
 
     /// Returns the token with which this quorum node grants `lock` to a coordinator. That is the coordinator's
-    /// `proposed` token, or the lock's highest token plus one if that is greater. Returns `None` if it would exceed
-    /// [`Token::MAX`].
+    /// `proposed` token, raised if necessary to exceed the highest token in the lock's hash bucket. Returns `None` if
+    /// it would exceed [`Token::MAX`].
     pub fn mint_from(&mut self, lock: Lock<'_>, proposed: Token, now: UnixMicros) -> Option<Token> {
         let above = self.by_lock().highest(lock).saturating_add(1);
         let token = Token::new(proposed.0.max(above))?;
@@ -121,7 +121,8 @@ impl Fence {
         Some(token)
     }
 
-    /// Records a token that a coordinator chose for `lock`.
+    /// Records a token that this quorum node has granted for `lock`, or has read from the stored lock. Ignores a token
+    /// that is treated as forged.
     pub fn voted(&mut self, lock: Lock<'_>, token: Token, now: UnixMicros) {
         self.observe(token, now);
         self.by_lock().note(lock, token, now);
@@ -130,8 +131,8 @@ impl Fence {
         }
     }
 
-    /// The highest token of a vote (this quorum node's grant to a coordinator) that [`voted`](Self::voted) has
-    /// recorded, or 0 if there is none. This includes tokens read from stored locks, which may predate a restart.
+    /// The highest token that [`voted`](Self::voted) has recorded, or 0 if there is none. This includes tokens read
+    /// from stored locks, which may predate a restart.
     pub fn highest_voted(&self) -> u64 {
         self.highest_voted
     }
@@ -175,8 +176,8 @@ impl Fence {
         token.0 > now.0.saturating_add(MAX_PROPOSED_AHEAD)
     }
 
-    /// Records a token read from a stored lock, so that later grants get higher ones. Ignores a token more than
-    /// `MAX_AHEAD` ahead of `now`.
+    /// Records an existing token, such as that of a stored lock, so that `mint` returns higher ones from now on.
+    /// Ignores a token more than `MAX_AHEAD` ahead of `now`.
     pub fn observe(&mut self, token: Token, now: UnixMicros) {
         if token.0 > self.highest && token.0 <= now.0.saturating_add(MAX_AHEAD) {
             self.highest = token.0;

@@ -1,7 +1,7 @@
 //! An index of the known holders of contended locks.
 //!
-//! A request can close a deadlock cycle only if its owner holds a contended lock. Few owners do, so this index lets
-//! most requests skip the search.
+//! A request can close a deadlock cycle with other owners only if its owner holds a contended lock. Few owners do, so
+//! this index lets most requests skip the search.
 
 use super::fence::Token;
 use super::name::LockName;
@@ -55,7 +55,7 @@ impl Holder {
     }
 }
 
-/// The holders of all contended locks.
+/// The known holders of contended locks.
 #[derive(Debug, Default)]
 pub(super) struct Holders {
     /// How many contended locks each owner holds exclusively.

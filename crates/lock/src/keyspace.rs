@@ -45,8 +45,8 @@ pub trait Keyspace {
         now: UnixMillis,
     ) -> Result<LockState<'_>, Refusal>;
 
-    /// Whether the current command can read other locks' keys. In a cluster it cannot: newer servers look only in the
-    /// command's own slot.
+    /// Whether the current command can reliably read other locks' keys. In a cluster it cannot: newer servers look only
+    /// in the command's own slot.
     fn can_read_other_keys(&self) -> bool {
         true
     }
@@ -98,19 +98,19 @@ pub trait Keyspace {
     /// the client to retry, or [the grant itself](crate::announcements).
     fn publish(&mut self, channel: &[u8], message: &[u8]);
 
-    /// Whether the AOF is enabled, so that the server persists writes before it replies.
+    /// Whether the AOF is enabled.
     fn has_append_only_file(&self) -> bool;
 
-    /// Whether the server accepts writes now. The result can be true for a lock that has moved to another cluster node;
-    /// [`redirection`](Self::redirection) detects that case.
+    /// Returns false if the server is known to refuse writes now. The result can be true for a lock that has moved to
+    /// another cluster node; [`redirection`](Self::redirection) detects that case.
     fn accepts_writes(&mut self, lock: Lock<'_>) -> bool;
 
     /// Returns the cluster redirection for a lock that another node now serves.
     fn redirection(&mut self, lock: Lock<'_>) -> Option<Refusal>;
 
-    /// Whether a user can still log in.
+    /// Whether an ACL user still exists, and is not known to be disabled.
     fn is_enabled(&mut self, user: &[u8]) -> bool;
 
-    /// Whether the ACL still allows `user` to acquire `lock`.
+    /// Whether the ACL still allows `user` to read and write the lock's key.
     fn permits(&mut self, user: &[u8], lock: Lock<'_>) -> bool;
 }

@@ -437,7 +437,7 @@ struct Model {
     waiters: Vec<ModelWaiter>,
     told: Vec<Delivered>,
     grants: u32,
-    /// For each request with a `REQID`, the sequence number of its grant or withdrawal.
+    /// Maps each granted or withdrawn request that has a `REQID` to the sequence number of its grant or withdrawal.
     requests: BTreeMap<RequestKey, u32>,
     /// The `(lock, grant number)` pairs for which a retry gets `ENDED`, because the lock was released or the request
     /// was withdrawn.

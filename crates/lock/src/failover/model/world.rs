@@ -113,8 +113,8 @@ struct Server {
     inherited: Data,
     backup: Data,
     is_connected: bool,
-    /// Whether this server followed another primary, but its replication id no longer shows that. This happens when it
-    /// restores a backup, or syncs from another replica.
+    /// Whether restoring a backup or syncing from another replica has changed this server's replication id since it
+    /// last synced from a primary. Such a change can hide that the server followed another primary.
     has_forgotten: bool,
     acks: [Option<Ack>; 5],
     /// Whether this primary is writing to its replicas to get fresh acknowledgements.
@@ -256,9 +256,9 @@ impl World {
         }
     }
 
-    /// Resumes a frozen server. If the freeze was long enough to count as a stall, the server's cron runs before the
-    /// replicas are recounted, so the failover code sees a stale count. After a shorter freeze they are recounted at
-    /// once, because the model already lets a count be `LAG` ms out of date.
+    /// Resumes a frozen server. If it is recovering from a stall, its cron runs before the replicas are recounted, so
+    /// the failover code sees a stale count. Otherwise they are recounted at once, because the model already lets a
+    /// count be `LAG` ms out of date.
     fn thaw(&mut self, at: usize) {
         self.servers[at].is_frozen = false;
         if self.servers[at]
@@ -460,8 +460,8 @@ impl World {
             let from = Some(replica.data.position());
             source.failover.isolation.asked_to_sync(from, now);
         }
-        // Syncing overwrites this replica's replication id. If the source is itself a replica, no primary has seen the
-        // old id, so the evidence that this replica followed another primary is lost.
+        // Syncing overwrites this replica's replication id. If the source is itself a replica, the old id is not
+        // reported to a primary, so any evidence that this replica followed another primary is lost.
         replica.has_forgotten = !source.is_primary
             && (replica.has_forgotten || replica.data.history != source.data.history);
         replica.data = source.data;
@@ -486,8 +486,8 @@ impl World {
         };
     }
 
-    /// Restarts a primary from its AOF. If it had paused grants (the quiet time), the whole pause starts again. A real
-    /// server remembers an unfinished pause in a marker file.
+    /// Restarts a primary from its AOF. `trusts_own_file` may let it skip the pause on grants (the quiet time), unless
+    /// the restart interrupted such a pause. A real server remembers an unfinished pause in a marker file.
     fn recover(&mut self, at: usize) {
         if !self.servers[at].is_primary {
             return;
@@ -540,8 +540,7 @@ impl World {
             server.quiet.end();
             self.accepted_proofs += 1;
             // Assumption: with three or more servers, two replicas have connected to the new primary by now. Otherwise
-            // it would conclude that there are only two servers, and would not check later whether it has been
-            // replaced.
+            // it could conclude that there are only two servers, and not check later whether it has been replaced.
             if self.layout.servers > 2 {
                 server.failover.isolation.saw_replicas(2);
             }
