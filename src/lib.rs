@@ -6,7 +6,7 @@
 //! the time and a `Keys`, through which the engine reads and writes the lock. The handler then converts the outcome
 //! into a reply. A blocked client gets its reply later, through `waiter.rs`.
 //!
-//! - `commands/`: one file per command.
+//! - `commands/`: the command handlers.
 //! - `keys/`: storage of locks in the server's keys.
 //! - `module.rs`: the handlers for loading, the timer and server events.
 //! - `events.rs`: the subscriptions to those events.

@@ -51,7 +51,7 @@ pub(crate) struct Locks {
 
 impl Locks {
     /// Whether this server is a replica on which `lock.max-ttl` is set. Such a replica must not change locks even if it
-    /// is writable, because that setting guarantees a single holder across a primary and its replicas.
+    /// is writable, because the purpose of that setting is to keep two servers from granting the same lock.
     pub(crate) fn leaves_locks_to_primary(&self, ctx: Context<'_>) -> bool {
         self.max_ttl_ms > 0 && ctx.is_replica()
     }

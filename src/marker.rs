@@ -37,8 +37,8 @@ impl Marker {
         self.path.parent().is_some_and(Path::is_dir)
     }
 
-    /// Creates and syncs the marker file, unless it exists. This blocks the main thread, but happens only at startup,
-    /// or when the server's role or settings change.
+    /// Creates and syncs the marker file, unless it is believed to exist. This blocks the main thread, but happens only
+    /// at startup, or when the server's role or settings change.
     pub(crate) fn write(&mut self, ctx: Context<'_>) {
         if !mem::replace(&mut self.is_on_disk, true)
             && let Err(error) = write_synced(&self.path, b"")

@@ -13,9 +13,9 @@ use foldhash::HashMap;
 use module_api::{Context, Filter, Incoming, Memory, Module, info_numbers};
 use std::marker::PhantomData;
 
-/// Commands that may still run in a transaction whose `LOCK.GUARD` commands are refused for lack of memory. If a
-/// transaction has any other unguarded command, its guards are not refused, because it would then be half applied.
-/// `LOCK.RELEASE` is not listed, because the client needs to keep its lock in order to retry the refused write.
+/// Commands that can safely run in a transaction whose `LOCK.GUARD` commands are refused for lack of memory. Other
+/// commands are assumed to write, which would leave the transaction half applied. `LOCK.RELEASE` is not listed, because
+/// the client needs to keep its lock in order to retry the refused write.
 const HARMLESS: [&[u8]; 3] = [b"EXEC", b"LOCK.RENEW", b"LOCK.MRENEW"];
 
 /// The maximum number of tracked transactions. A limit is needed because disconnected clients leave their entries
@@ -28,11 +28,11 @@ pub(crate) struct FullServer<M> {
     filter: Filter,
     /// The module that the filter reports to.
     module: PhantomData<fn(M)>,
-    /// The result of `count_changes` when it was last sampled outside a script. If the counters have changed since, the
-    /// running script may have written.
+    /// The server's write counters (`count_changes`), sampled between commands while memory is full. If they have
+    /// changed since, the running script may have written.
     changes: Option<[u64; 2]>,
-    /// The transactions whose guards may be refused for lack of memory, by client id. Each contains only `LOCK.GUARD`
-    /// and `HARMLESS` commands.
+    /// The transactions whose `LOCK.GUARD` commands may be refused for lack of memory, by client id. Each contains only
+    /// `LOCK.GUARD` and `HARMLESS` commands.
     transactions: HashMap<u64, Transaction>,
 }
 
@@ -112,10 +112,9 @@ impl<M: Module> FullServer<M> {
             }
             return Ok(Memory::Ignored);
         }
-        // A command that a client sent directly gets the server's memory check. Inside a script, ask for the check only
-        // if memory is full and the script has not written yet, since a script must not be aborted after its first
-        // write. If memory is not full, the script may have started on a full server and freed memory by writing, so it
-        // must be allowed to finish.
+        // A script must not be aborted after its first write, so inside a script the server's memory check is requested
+        // only if memory is full and nothing has been written. Even if memory is not full now, the check could fail:
+        // the server uses the memory state from the script's start, and the script may have freed memory since.
         let is_checked =
             !ctx.is_in_script() || self.is_full(ctx, key) && !self.may_have_written(ctx);
         Ok(if is_checked {
@@ -126,7 +125,7 @@ impl<M: Module> FullServer<M> {
     }
 
     /// Probes whether memory is full, and starts the command filter if so. A server that stays at `maxmemory` by
-    /// evicting keys does not count as full, so it avoids the filter's overhead.
+    /// evicting keys does not count as full, and is spared the filter's overhead.
     fn is_full(&mut self, ctx: Context<'_>, key: &[u8]) -> bool {
         let is_full = is_out_of_memory(ctx, key);
         if is_full {

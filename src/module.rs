@@ -128,9 +128,8 @@ impl Module for Locks {
                 orphans.connection_closed(ClientId(id), monotonic_clock().as_millis());
             }
             Event::Cron => self.on_cron(ctx),
-            // A grant's Pub/Sub message must wait until the grant is in the AOF. The server writes the AOF before it
-            // sleeps, and the timer that publishes the messages runs afterwards. So the grants made so far can be
-            // marked as stored now.
+            // A grant's Pub/Sub message must wait until the grant is in the AOF. Marking the messages as ready now is
+            // safe: the server writes the AOF before it sleeps, and the timer that publishes them runs only afterwards.
             Event::BeforeSleep => {
                 self.engine.announcements.mark_stored();
                 return false;
@@ -259,8 +258,8 @@ impl Locks {
         self.check_replicas(ctx);
     }
 
-    /// Periodic housekeeping. Spare memory and unneeded subscriptions are released on this schedule, and not
-    /// immediately, so that they need not be recreated each time a lock passes to the next waiter.
+    /// Periodic housekeeping. Among other things, frees spare memory and has the timer stop unneeded subscriptions.
+    /// Doing that as soon as a queue empties would mean recreating both for the next waiter.
     fn on_cron(&mut self, ctx: Context<'_>) {
         let now = clocks();
         if ctx.is_paused() {
@@ -299,8 +298,8 @@ impl Locks {
     }
 
     /// Handles a key that was changed outside the module. If the key has waiters, schedules a check of whether they can
-    /// get the lock now. A deletion is also reported to the quorum node's state. Returns whether the timer has new
-    /// work.
+    /// get the lock now. If a quorum lock was deleted, tells `node` that it is free. Returns whether to reschedule the
+    /// timer.
     ///
     /// The key must not be opened here. If a command has just set its expiry to a time in the past, Redis 7.0 would
     /// delete the key on opening it, and replicate the deletion before the command that caused it.
@@ -338,7 +337,8 @@ impl Locks {
         !self.engine.waits.is_empty() || !self.node.is_idle()
     }
 
-    /// Limits blocked clients to 90 % of `maxclients`, so that a holder can still connect to release its lock.
+    /// Limits the clients that block on locks to 90 % of `maxclients`, so that a holder can still connect to release
+    /// its lock.
     fn note_max_clients(&mut self, ctx: Context<'_>) {
         let max: u64 = ctx.setting("maxclients").parse().unwrap_or(u64::MAX);
         self.engine.limits.blocked = max - max / 10;

@@ -5,7 +5,7 @@ use lock::refusal::Refusal;
 use module_api::{Context, call};
 use std::str::from_utf8;
 
-/// Builds the error that redirects the waiters for a key that this node no longer serves, normally `MOVED` or `ASK`.
+/// Builds the error, normally `MOVED` or `ASK`, that waiters get when this node no longer serves their key.
 pub(super) fn redirection(ctx: Context<'_>, key: &[u8]) -> Refusal {
     let slot = slot_of(key);
     let nodes = call(ctx, c"CLUSTER", c"", &[b"NODES"]);

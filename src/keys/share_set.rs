@@ -31,7 +31,7 @@ fn expired(now: UnixMillis) -> Scores {
     }
 }
 
-/// The score range of the members that belong to `token`.
+/// The score range of the token (`t:`) and request id (`r:`) members of the shares that have `token`.
 fn of_token(token: Token) -> Scores {
     let score = share::exact(share::score_of_token(token));
     Scores {
@@ -230,7 +230,8 @@ pub(super) fn sharers(set: &KeyView<'_>, limit: usize, now: UnixMillis) -> Optio
     (seen <= limit).then_some(owners)
 }
 
-/// Adds `owner` as a holder of a shared lock. If the key still contains a released exclusive lock, deletes that first.
+/// Adds `owner` as a holder of a shared lock. A key of another type is deleted first, since it contains the previous
+/// holder's exclusive lock.
 pub(super) fn add_share(
     set: &mut Key<'_>,
     owner: Owner<'_>,
@@ -302,8 +303,8 @@ fn token_of(set: &KeyView<'_>, owner: Owner<'_>) -> Option<Token> {
         .and_then(share::token_of_score)
 }
 
-/// The token (`t:`) and request id (`r:`) members of these owners. On a quorum several owners can have the same token,
-/// so each token is looked up once and filtered by owner.
+/// The token (`t:`) and request id (`r:`) members of these owners. On a quorum node, several owners can have the same
+/// token, so the members that are found by token must be filtered by owner.
 fn members_of(set: &KeyView<'_>, owners: &[Owner<'_>]) -> Vec<Member> {
     let mut tokens: Vec<Token> = owners
         .iter()

@@ -14,8 +14,8 @@ pub(super) fn slot_of(key: &[u8]) -> u16 {
 
 /// Builds a key name in the same slot as `key` that applications are unlikely to use.
 ///
-/// Leading zero bytes change neither the hash tag nor the CRC, so this also works for a key such as `a}b`, which could
-/// not be put into a hash tag.
+/// The name is `key` prefixed with zero bytes, which change neither the hash tag nor the CRC. Wrapping `key` in braces
+/// instead would not work for a key such as `a}b`.
 pub(crate) fn absent_neighbour(key: &[u8]) -> Vec<u8> {
     [&[0; 32], key].concat()
 }

@@ -7,18 +7,19 @@
 use module_api::{Context, Value, call};
 use std::io::ErrorKind;
 
-/// Whether the server would accept a client's write to a key.
+/// The result of a trial write to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Writable {
     Yes,
     /// The server currently refuses all writes.
     NotNow,
-    /// Another node serves the key, or the probe command is disabled.
+    /// This cluster node does not serve the key, or the probe command is disabled.
     NotHere,
 }
 
-/// Tests whether `key` can be written, by calling `PEXPIREAT key 1 GT`, a write that never changes anything. In a
-/// cluster the result is `NotHere` if the slot has moved, or if it is migrating and the key is already gone.
+/// Tests whether `key` can be written, by calling `PEXPIREAT key 1 GT`. That counts as a write, although `GT` keeps it
+/// from changing the expiry. A cluster node refuses it if the slot has moved, or if the slot is migrating and the key
+/// is already gone.
 pub(super) fn probe_write(ctx: Context<'_>, key: &[u8]) -> Writable {
     match probe(ctx, key) {
         Value::Error(_, kind) if is_about_server(kind) => Writable::NotNow,

@@ -1,16 +1,17 @@
 //! Starts and ends the quiet times: pauses in granting locks, or in voting as a quorum node, while this server may not
 //! know all held locks.
 //!
-//! A restarted server may have lost locks, unless it loads an AOF written with `appendfsync always`. The AOF settings
-//! are read when the module loads, since later changes say nothing about how the file was written. A [marker](files)
-//! file flags an AOF as incomplete if it was written by a replica, during a quiet time, or without syncing every write.
+//! A restarted server may have lost locks, unless it loads an AOF written with `appendfsync always`. That is judged by
+//! the settings at startup, since later changes say nothing about how the file was written. A [marker](files) file
+//! flags an AOF that cannot be trusted despite those settings, such as one written by a replica or without syncing
+//! every write.
 //!
 //! A promoted replica may lack the last grants, and the old primary may keep granting for a while. A primary that lost
 //! contact with its [replicas] may have been replaced by one of them. A restart also breaks that contact.
 //!
-//! Ordinary grants therefore pause until any lease allowed by `lock.max-ttl` has expired. Quorum votes pause likewise
-//! for `lock.quorum-max-ttl`. After a planned failover, ordinary grants resume sooner if the old primary supplies a
-//! [proof] that no lock is missing.
+//! If `lock.max-ttl` is set, a server that may lack locks therefore pauses ordinary grants until leases of that length
+//! have expired. After a restart or promotion, quorum votes pause likewise for `lock.quorum-max-ttl`. After a planned
+//! failover, ordinary grants resume sooner if the old primary supplies a [proof] that no lock is missing.
 
 mod files;
 mod proof;
@@ -30,8 +31,8 @@ use settings::{has_needed_replicas, timing};
 use std::mem;
 
 impl Locks {
-    /// Starts the pauses in granting and voting (the quiet times) when the module is loaded. They count from the
-    /// server's start, except that the countdown for granting does not begin until `min-replicas-to-write` is met.
+    /// Starts the pauses in granting and voting (the quiet times) when the module is loaded. The server may have been
+    /// running for a while by then, so its uptime is passed on as time already waited.
     pub(crate) fn quiet_after_start(&mut self, ctx: Context<'_>) {
         self.find_files(ctx);
         if proof::is_linked(ctx) {
@@ -44,9 +45,9 @@ impl Locks {
         self.begin_quiet(ctx, uptime.saturating_sub(1).saturating_mul(1_000));
     }
 
-    /// Starts the pause in quorum voting and, on a primary with `lock.max-ttl`, the pause in granting locks. Both are
-    /// shortened by `passed_ms`, the time that has already elapsed. But if `min-replicas-to-write` is not met, the
-    /// pause in granting runs in full from when it is met.
+    /// Starts the pause in quorum voting and, on a primary with `lock.max-ttl`, the pause in granting locks.
+    /// `passed_ms` is the time already waited. If `min-replicas-to-write` is not met yet, the pause in granting ignores
+    /// `passed_ms`, and its countdown starts once there are enough replicas.
     fn begin_quiet(&mut self, ctx: Context<'_>, passed_ms: u64) {
         let now = monotonic_clock().as_millis();
         let votes = &mut self.quiet.votes;

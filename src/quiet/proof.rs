@@ -12,8 +12,8 @@ use lock::time::MonotonicMillis;
 use module_api::{Context, SyncRequests};
 use std::ffi::CStr;
 
-/// How long a demoted node keeps resending its `Proof` that the new primary has every lock. The cluster bus has no
-/// replies, and the new primary may reject the proof until its other replicas have connected.
+/// How long a demoted node keeps resending its `Proof` that the new primary has every lock. The new primary does not
+/// acknowledge the proof, and may reject it until enough replicas have connected.
 const SEND_FOR_MS: u64 = 10_000;
 
 impl Locks {
@@ -49,8 +49,8 @@ impl Locks {
         self.send_proof(ctx);
     }
 
-    /// Tells `Failover` that this primary has enough replicas now, if it has at least one and meets
-    /// `min-replicas-to-write`. Does nothing on a replica, or without `lock.max-ttl`.
+    /// Records the time at which this primary last had enough replicas. A failover proof is accepted only if the old
+    /// and the new primary both had enough replicas within a limited time of each other.
     pub(super) fn note_majority(&mut self, ctx: Context<'_>) {
         if self.engine.max_ttl.millis() == 0 || ctx.is_replica() {
             return;

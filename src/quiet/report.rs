@@ -26,8 +26,8 @@ pub(crate) struct Report {
     rejection: Option<Rejection>,
     /// The reason that was last logged.
     logged: Reason,
-    /// Whether this server is known to be a quorum node, because it was asked for a vote or for its status. A pause in
-    /// voting is logged, and shown by `LOCK.DOCTOR`, only if this is set.
+    /// Whether this server is known to be a quorum node, because it has received a request such as `LOCK.NODE VOTE` or
+    /// `LOCK.NODE STATUS`. A pause in voting is logged, and shown by `LOCK.DOCTOR`, only if this is set.
     pub(super) is_node: bool,
     has_logged_no_votes: bool,
 }
