@@ -2,8 +2,8 @@
 
 use std::fmt::Write;
 
-/// Makes untrusted bytes safe for a terminal. Control characters, invalid UTF-8, and zero-width or
-/// text-direction characters become backslash escapes.
+/// Makes untrusted bytes safe for a terminal. Invalid UTF-8 and unprintable characters, such as control codes and
+/// text-direction marks, become backslash escapes.
 pub(crate) fn escape(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {

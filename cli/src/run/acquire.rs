@@ -81,9 +81,10 @@ pub(super) async fn acquire(
     }
 }
 
-/// Completes with an error once the server is a replica in two consecutive checks, which are at least
-/// `--failover-timeout` apart. Cluster replicas do not count. The error ends the wait for the lock. Without it, the
-/// client library would wait indefinitely for the server's promotion, while cron starts more and more jobs.
+/// Completes with an error once two consecutive checks find that the server is a replica outside a cluster.
+///
+/// This ends an unlimited wait for the lock. The client library would otherwise wait indefinitely for the server's
+/// promotion, while cron starts more and more jobs.
 async fn demotion(target: &Target, options: &Options) -> Failure {
     let mut was_replica = false;
     loop {

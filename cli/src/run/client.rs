@@ -13,8 +13,8 @@ use redis_lock_client::{Locks, Source};
 use std::io;
 use tokio::task::spawn_blocking;
 
-/// Connects the client library. Finding the server blocks the runtime, which is harmless because no
-/// other task runs yet.
+/// Connects the client library. Finding the server blocks the runtime, which is harmless because there is no lease to
+/// renew yet.
 pub(super) async fn connect(target: &Target, options: &Options) -> Result<Locks> {
     if options.quorum {
         // Check the address now. The client library connects lazily, and would retry a wrong
@@ -105,8 +105,8 @@ pub(super) async fn probe(target: &Target, options: &Options) -> Result<Probe> {
     in_thread(target, send).await
 }
 
-/// Warns if the key never expires. The module treats any string as another library's lock, so a
-/// data key would block the job for ever. A user without `+lock.info` gets no warning.
+/// Warns if the key never expires. The module treats a string of ordinary data as another library's lock, so such a key
+/// would block the job for ever. The check is skipped if the ACL user may not run `LOCK.INFO`.
 fn warn_of_endless_key(server: &mut Connection, key: &str) {
     let info = server.call(cmd("LOCK.INFO").arg(key));
     if info.is_ok_and(|info| number_field(&info, "ttl") == Some(-1)) {

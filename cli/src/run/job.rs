@@ -20,7 +20,7 @@ use std::time::Instant;
 /// The outcome of `run`, which decides how the process exits.
 pub(super) struct Ending {
     pub(super) status: u8,
-    /// Whether the command got INT while it ran.
+    /// Whether the command is known to have received INT.
     pub(super) got_interrupt: bool,
 }
 
@@ -87,8 +87,8 @@ impl Job {
                 Failure::new(status, error).context(command.get_program().display())
             })?;
 
-        // Ignore stop signals, since this process cannot renew the lease while it is suspended. Do so only after the
-        // spawn, or the job would ignore them too.
+        // Ignore the terminal's stop signals, since this process cannot renew the lease while it is suspended. Do so
+        // only after the spawn, or the job would ignore TSTP too.
         for signal in [Signal::SIGTSTP, Signal::SIGTTIN, Signal::SIGTTOU] {
             ignore(signal)?;
         }
@@ -129,16 +129,17 @@ impl Job {
         }
     }
 
-    /// Whether the job received `signal` directly at or after `since`. Clears the record, so that
-    /// each delivery counts once.
+    /// Whether `signal` was seen to reach the job directly, at or after `since`. Clears the record, so that a delivery
+    /// is not counted twice.
     pub(super) fn take_direct(&mut self, signal: Signal, since: Instant) -> bool {
         self.ask_witness(None);
         self.direct.remove(&signal).is_some_and(|at| at >= since)
     }
 
-    /// Records in `direct` the signals that the job's process group has received, except `own`, which this process
-    /// sent. They show as pending signals of the `witness` process. Those cannot be cleared, so the witness is then
-    /// replaced with a new one.
+    /// Updates `direct` from the pending signals of the `witness` process. Skips `own`, the signal that this process
+    /// has just sent to the job.
+    ///
+    /// We cannot clear those pending signals, so a witness that has reported one is replaced.
     fn ask_witness(&mut self, own: Option<Signal>) {
         let seen = |witness: &Witness| witness.seen(TERMINATING.into_iter().chain(USER));
         let Some(witness) = self.witness.take_if(|witness| !seen(witness).is_empty()) else {

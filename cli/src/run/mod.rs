@@ -135,7 +135,7 @@ async fn release(lock: LockGuard, options: &Options, timing: Timing) -> Result<(
         .kill_at(end)
         .min(Instant::now() + TIMEOUT);
     // Renew first, because the release alone may not reveal a lost lock. If an operator has released the lock without
-    // REQID, the server treats our release as a duplicate of theirs, and reports success.
+    // `REQID`, the server can mistake our release for a duplicate of theirs, and report success.
     if !options.quorum
         && let Ok(Err(Error::Lost)) = timeout_at(deadline.into(), lock.extend(lock.ttl())).await
     {

@@ -11,7 +11,7 @@ use std::os::unix::fs::FileTypeExt;
 use std::time::Duration;
 use std::{env, fs};
 
-/// The lease if `--ttl` is not given. It equals the client library's default.
+/// The default for `--ttl`. It equals the client library's default.
 const DEFAULT_TTL: Duration = Duration::from_secs(30);
 
 #[derive(Args)]
@@ -81,9 +81,8 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Rejects a command line in which the wrong word would become the key or the job. That happens
-    /// when `-n`, `-s` or `-c` is used as in redis-cli, or when the key was an empty shell
-    /// variable.
+    /// Catches common mistakes that would make the wrong word the key or the job: using `-n`, `-s` or `-c` as in
+    /// redis-cli, or passing an empty shell variable as the key before `--`.
     pub(crate) fn ensure_unambiguous(&self, words: &[OsString]) -> Result<(), &'static str> {
         let own = words.iter().take(words.len() - self.job.len());
         let is_separator = |word: &OsString| word == "--";
@@ -164,8 +163,8 @@ impl Options {
         }
     }
 
-    /// Returns the lease to request. It is no shorter than `--at-least`, so that the lock stays held for that long even
-    /// if this machine crashes.
+    /// Returns `--ttl` or its default, raised to `--at-least` if necessary. The lock then stays held for that minimum
+    /// time even if this machine crashes.
     fn lease(&self) -> Duration {
         self.ttl
             .unwrap_or(DEFAULT_TTL)

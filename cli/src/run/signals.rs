@@ -72,13 +72,13 @@ impl Signals {
 
 /// Ignores a signal, and returns whether it was ignored before.
 pub(super) fn ignore(signal: Signal) -> nix::Result<bool> {
-    // SAFETY: no handler is installed, and the previous one is never called.
+    // SAFETY: `SigIgn` runs no handler code, and we never call the previous handler that is returned.
     let previous = unsafe { signal::signal(signal, SigHandler::SigIgn) }?;
     Ok(matches!(previous, SigHandler::SigIgn))
 }
 
 pub(super) fn restore_default(signal: Signal) -> nix::Result<()> {
-    // SAFETY: no handler is installed, and the previous one is never called.
+    // SAFETY: `SigDfl` runs no handler code, and we never call the previous handler that is returned.
     unsafe { signal::signal(signal, SigHandler::SigDfl) }.map(drop)
 }
 

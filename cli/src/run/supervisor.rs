@@ -80,8 +80,8 @@ impl<'a> Supervisor<'a> {
             if let Some(status) = status {
                 return Ok(status);
             }
-            // The command has exited after a terminating signal, so stop the rest of its process group. A shell's
-            // background processes ignore INT, and would keep the lock for ever.
+            // The command has exited after a terminating signal, so stop the rest of its process group. A shell
+            // script's background processes ignore INT, and could keep the lock for ever.
             if self.is_interrupted && self.job.has_command_ended() {
                 return Ok(self.stop(signals).await);
             }
@@ -98,8 +98,7 @@ impl<'a> Supervisor<'a> {
     fn follow_lease(&mut self) -> std::result::Result<Instant, &'static str> {
         let now = Instant::now();
         // Choose the error message: either `--at-most` has run out, or a renewal has failed. Compare with a margin,
-        // because the client library's `--at-most` deadline is slightly earlier than `self.limit`, especially with a
-        // quorum.
+        // because the last lease can end slightly before `self.limit`, especially with a quorum.
         let is_over = |limit| now + self.timing.margin >= self.timing.term_at(limit);
         let not_renewed = if self.limit.is_some_and(is_over) {
             "the time of --at-most is over"
@@ -122,7 +121,7 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Stops the job. Sends TERM, and then KILL after the grace period or at the job's deadline, whichever comes first.
-    /// Skips TERM if both this process and the job have already received one.
+    /// If `has_got_term` is set, TERM is not sent again.
     async fn stop(&mut self, signals: &mut Signals) -> Ending {
         let kill_at = self.job.deadline().min(Instant::now() + self.timing.grace);
         self.job.set_deadline(kill_at);

@@ -2,9 +2,11 @@
 //! For example, systemd signals both the wrapper and the job. Ctrl-C also reaches the job directly while the job is in
 //! the terminal's foreground.
 //!
-//! The witness is an idle `cat` in the job's process group. It blocks all signals, so Linux shows
-//! them as pending. A second `redis-lock` process would not work, because `pkill` and `pidof` would
-//! match it along with the wrapper. Without `cat` or `/proc`, every signal is forwarded.
+//! The witness is an idle `cat` in the job's process group. It blocks signals, so they stay pending, and Linux lists
+//! them in `/proc`. Without `cat` or `/proc`, duplicates go undetected.
+//!
+//! A second `redis-lock` process could not be the witness, because `pkill` and `pidof` would match it along with the
+//! wrapper.
 
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::Pid;
