@@ -15,7 +15,7 @@ use std::path::PathBuf;
 /// second, and the file is written about once a second while the node votes.
 const HEADROOM: u64 = 1_000_000;
 
-/// The file that stores an upper bound on voted tokens: its path, and the value last written to it.
+/// The file that stores an upper bound on the tokens that this node has voted for.
 #[derive(Default)]
 pub(crate) struct TokenCeiling {
     path: PathBuf,
@@ -24,7 +24,7 @@ pub(crate) struct TokenCeiling {
 
 impl TokenCeiling {
     /// Reads the file at `path`. The second result is the stored upper bound on tokens: 0 if the file is missing, and
-    /// `None` if it is unreadable.
+    /// `None` if it cannot be read or parsed.
     pub(crate) fn read(ctx: Context<'_>, path: PathBuf) -> (Self, Option<u64>) {
         let number = match fs::read_to_string(&path) {
             Ok(text) => text.trim().parse().ok(),

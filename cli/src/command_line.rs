@@ -18,8 +18,8 @@ pub(crate) fn parse(words: &[OsString]) -> Result<Arguments, Error> {
 
 pub(crate) fn parse_as<T: Parser>(words: &[OsString]) -> Result<T, Error> {
     T::try_parse_from(words).or_else(|error| match words.split_last() {
-        // Only a trailing `-h` asks for help. Elsewhere it is `--host` with a missing value, and
-        // printing help with status 0 would hide that mistake.
+        // `-h` is short for `--host`, so treat it as `--help` only at the end of the command line. Elsewhere the user
+        // may have forgotten the host, and printing help with status 0 would hide that mistake.
         Some((last, rest)) if last == "-h" && rest.last().is_none_or(|word| word != "-h") => {
             T::try_parse_from(rest.iter().cloned().chain(["--help".into()]))
         }

@@ -13,9 +13,9 @@ const DEFAULT_NODE_TIMEOUT_MS: u64 = 15_000;
 
 /// Computes how long to pause grants after a restart or failover, for leases of up to `longest_ms`.
 ///
-/// The pause is `longest_ms` plus the time for which the old primary may keep granting. The old primary stops once its
-/// replicas have been silent for `min-replicas-max-lag`, which it checks once a second. A cluster node also stops once
-/// it has been cut off for `cluster-node-timeout`. The longer of these times is used.
+/// The pause is `longest_ms` plus the time for which the old primary may keep granting. With `min-replicas-to-write`,
+/// that time is `min-replicas-max-lag` plus two seconds, since the server counts lag in whole seconds and checks it
+/// once a second. In a cluster, `cluster-node-timeout` is used instead if it is longer.
 pub(super) fn timing(ctx: Context<'_>, longest_ms: u64) -> Timing {
     let lag = number(ctx, "min-replicas-max-lag", DEFAULT_LAG_S).saturating_add(2);
     let lag_ms = lag.saturating_mul(1_000);
@@ -48,14 +48,14 @@ fn number(ctx: Context<'_>, name: &str, assumed: u64) -> u64 {
     })
 }
 
-/// The number of replicas whose lag is within `min-replicas-max-lag`. `None` unless `min-replicas-to-write` is in
-/// effect, since the server reports the number only then.
+/// The number of online replicas whose lag is within `min-replicas-max-lag`. `None` unless `min-replicas-to-write` is
+/// in effect, since the server reports the number only then.
 fn good_replicas(ctx: Context<'_>) -> Option<u64> {
     let count = ctx.info(c"replication", c"min_slaves_good_slaves")?;
     Some(count.parse().unwrap_or(0))
 }
 
-/// Whether `min-replicas-to-write` is met.
+/// Whether `min-replicas-to-write` is met, or is not in effect.
 pub(super) fn has_needed_replicas(ctx: Context<'_>) -> bool {
     good_replicas(ctx).is_none_or(|good| good >= number(ctx, "min-replicas-to-write", 1))
 }

@@ -8,8 +8,8 @@ use lock::quiet::Quiet;
 use lock::time::MonotonicMillis;
 use module_api::SyncRequests;
 
-/// The state of the pauses in granting and voting after a restart or failover. The pause for non-quorum locks is itself
-/// stored in `Engine::quiet`.
+/// The state of the pauses in granting and voting after a restart or failover. The deadline of the pause in granting is
+/// kept separately, in `Engine::quiet`.
 #[derive(Default)]
 pub(crate) struct QuietTimes {
     /// The pause in quorum voting after a restart or promotion.
@@ -20,9 +20,9 @@ pub(crate) struct QuietTimes {
     pub(super) is_startup_done: bool,
     /// Whether the settings show that every write is synced to the AOF before its reply, and that a restart loads it.
     pub(super) is_durable: bool,
-    /// A file that exists while the AOF may lack non-quorum locks.
+    /// The marker file that warns the server, at its next start, that the AOF may lack non-quorum locks.
     pub(super) locks_marker: Marker,
-    /// A file that exists while the AOF may lack quorum votes.
+    /// The marker file that warns the server, at its next start, that the AOF may lack quorum votes.
     pub(super) votes_marker: Marker,
     pub(super) token_ceiling: TokenCeiling,
     pub(super) failover: Failover,
@@ -36,8 +36,8 @@ pub(crate) struct QuietTimes {
     pub(crate) replicas: Replicas,
 }
 
-/// Whether the AOF is known to contain all locks, and all quorum votes. Loading it then ends the pause in granting or
-/// in voting, respectively.
+/// What the AOF is known to contain at startup. Loading an AOF with all locks ends the pause in granting. Loading one
+/// with all quorum votes ends the pause in voting.
 #[derive(Clone, Copy)]
 pub(super) struct SafeFile {
     pub(super) has_all_locks: bool,

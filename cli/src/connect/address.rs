@@ -1,5 +1,5 @@
-//! Parses server addresses in the formats of redis-cli and the client libraries. Error messages never quote a value
-//! from an address, because it might be a password.
+//! Parses server addresses in the formats of redis-cli and the client libraries. Error messages do not repeat the
+//! address, because it might contain a password.
 
 use crate::failure::{Failure, Result};
 use percent_encoding::percent_decode_str;
@@ -10,7 +10,7 @@ use url::Url;
 pub(crate) const ALWAYS_VERIFIED: &str =
     "the server's certificate is always verified: name its authority with --cacert";
 
-/// Connection settings parsed from a URL. Most can also come from an option or a variable.
+/// Connection settings parsed from a URL. Most can also come from a command-line option or an environment variable.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Parts {
     pub(super) is_tls: bool,
@@ -184,7 +184,7 @@ fn with_protocol(server: ConnectionInfo, version: &str) -> Result<ConnectionInfo
 }
 
 /// Splits a comma-separated list of addresses. A password may contain commas. So after a URL, or anywhere in a list
-/// that contains `@`, a comma is a separator only if the next part has a scheme.
+/// that contains `@`, a comma is a separator only if the next part contains `://`.
 fn split(list: &str) -> Vec<String> {
     let mut addresses: Vec<String> = Vec::new();
     for part in list.split(',') {

@@ -14,11 +14,11 @@ pub(crate) struct Member {
     /// The node's IP address with its plain and TLS ports. Replicas connect to one of these, even
     /// if the node announces another endpoint to clients.
     pub(crate) ip_addresses: Vec<Address>,
-    /// Whether this node stores its shard's locks: it is a primary that is online, or that has failed and has not been
-    /// replaced yet.
+    /// Whether this node may store locks. True for an online primary, for a failed primary that still owns slots, and
+    /// for a standalone server.
     pub(crate) has_locks: bool,
-    /// Whether the node is a primary that owns slots, and so votes in failover elections. Also true for a standalone
-    /// server.
+    /// Whether the node is a primary that owns slots, and so has a vote in failover elections. Also true for a
+    /// standalone server.
     pub(crate) is_voter: bool,
     pub(crate) is_online: bool,
     /// The index of the node's shard, which a primary shares with its replicas.

@@ -126,8 +126,8 @@ impl Node {
         })
     }
 
-    /// Returns the `maxclients` error, if that is the real cause of an authentication failure.
-    /// redis-rs (up to 1.8.1 at least) reports every error reply to `AUTH` as a wrong password.
+    /// Returns the `maxclients` error, if that is the real cause of an authentication failure. redis-rs (up to 1.8.1 at
+    /// least) reports that reply to `AUTH` as a wrong password, so this reconnects without credentials to see it.
     fn reason_behind(&self, error: &RedisError) -> Option<RedisError> {
         if error.kind() != ErrorKind::AuthenticationFailed {
             return None;

@@ -60,8 +60,8 @@ impl Target {
             let mut coordinator = seed.open()?;
             match coordinator.call(cmd("LOCK.QINFO").arg(&key)) {
                 Err(failure) if failure.status == status::UNREACHABLE => Err(failure),
-                // Ignore other errors of the probe, such as NOPERM. If they also affect the caller's own request, that
-                // request will report them.
+                // The probe only checks availability, so ignore errors such as NOPERM. If they also affect the caller's
+                // own request, that request will report them.
                 _ => Ok(coordinator),
             }
         })

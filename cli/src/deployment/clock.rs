@@ -35,8 +35,8 @@ impl Clock {
         })
     }
 
-    /// Returns the minimum difference between the two clocks in milliseconds, if it exceeds [`MAX_SKEW_MS`]. A slow
-    /// reply only moves `earliest` and `latest` further apart, so latency is never mistaken for skew.
+    /// Returns a lower bound on the difference between the two clocks in milliseconds, if it exceeds [`MAX_SKEW_MS`]. A
+    /// slow reply only moves `earliest` and `latest` further apart, so latency is never mistaken for skew.
     pub(crate) fn skew(self, other: Self) -> Option<i64> {
         let ms = (self.earliest - other.latest).max(other.earliest - self.latest);
         (ms > MAX_SKEW_MS).then_some(ms)

@@ -6,14 +6,14 @@ use crate::failure::Result;
 use crate::reply::{info_field, list_field, number_field, text_field};
 use redis::Value;
 
-/// The key to pass to `LOCK.QINFO` when only the nodes' health is of interest. Any key works, since the command changes
-/// nothing.
+/// The key to pass to `LOCK.QINFO` when only the nodes' health is of interest. The name is arbitrary, since the command
+/// only reads the key.
 const PROBE_KEY: &str = "redis-lock:doctor";
 
 /// One of the nodes in `quorum.nodes`, with its health as the coordinator reports it.
 pub(crate) struct Listed {
     pub(crate) address: Address,
-    /// The error that keeps this node from voting, if any.
+    /// The error that the coordinator reports for this node, unless it is `NOPERM`.
     pub(crate) fault: Option<String>,
     /// How long the node took for its last slow reply to a vote request. `None` unless the coordinator currently
     /// considers the node slow.

@@ -18,7 +18,8 @@ pub(crate) struct Entry {
     target: Target,
     /// The server at the user's address or, if that is a Sentinel, its primary.
     pub(crate) node: Node,
-    /// The connection to `node`, or `None` if `node` is a primary that Sentinel named but that is unreachable.
+    /// The connection to `node`. `None` if the primary that Sentinel named was unreachable, or turned out to be a
+    /// replica.
     connection: Option<Connection>,
 }
 
@@ -41,8 +42,8 @@ pub(crate) struct Known {
 /// How a replica is connected, according to its upstream server's `INFO replication`.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Link {
-    /// Connected to the primary, which lists the replica at this address. In a cluster, this is the
-    /// address that the replica announces.
+    /// Connected to the primary. Holds the replica's address, from the cluster's node list or from the primary's `INFO
+    /// replication`.
     Direct(Address),
     /// Connected to another replica.
     Indirect,
@@ -66,7 +67,7 @@ pub(crate) enum Supervisor {
     },
 }
 
-/// Counts the primaries of the other shards that own slots, and so vote in a failover election.
+/// Counts the nodes that have a vote in a shard's failover election: the slot-owning primaries of the other shards.
 pub(crate) struct Electorate {
     voters: usize,
     online: usize,
@@ -291,7 +292,7 @@ impl Group {
         positions
     }
 
-    /// Adds the connected replicas that each server lists, recursively, and records in `link` how each one is
+    /// Recursively adds the replicas in each server's `INFO replication`, and records in `link` how each replica is
     /// connected.
     fn add_replicas(&mut self) {
         for known in &mut self.servers {
