@@ -30,9 +30,11 @@ pub(crate) fn run(target: &Target) -> Result<u8> {
     Ok(status::OK)
 }
 
-/// Returns an error message if a quorum node rejects the login of this host's coordinator, and this host may have the
-/// wrong password. That can happen when a restart undoes a password rotation. Nodes that are merely down or not voting
-/// yet do not fail the check, because the first host to start would then never become ready.
+/// Returns an error message if rejected logins suggest that this host has the wrong quorum password. That can happen
+/// when a restart undoes a password rotation.
+///
+/// Nodes that are merely down or not voting yet do not fail the check. Otherwise the first host to start would never
+/// become ready.
 fn wrong_login(node: &Node, info: &Value) -> Option<String> {
     if !coordinator::has_nodes(info) {
         return None;

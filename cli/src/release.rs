@@ -73,8 +73,8 @@ fn ensure_no_quorum(server: &mut Connection) -> Result<()> {
     Ok(())
 }
 
-/// Releases the grant that has `token`, once for each time that its owner acquired it. Returns the owner, or `None` if
-/// nothing was released.
+/// Releases the grant that has `token`, including its re-entrant holds. Returns the owner, or `None` if nothing was
+/// released.
 fn release(server: &mut Connection, key: &[u8], token: i64) -> Result<Option<String>> {
     let Some((owner, holds)) = find_grant(server, key, token)? else {
         return Ok(None);
@@ -105,8 +105,8 @@ fn find_grant(server: &mut Connection, key: &[u8], token: i64) -> Result<Option<
     let mut read = |option: &str, value: i64| {
         cluster::route(server, cmd("LOCK.INFO").arg((key, option, value)))
     };
-    // Modules before 0.1.4 reject `TOKEN`, so fall back to listing the holders. Any other error
-    // will recur in the fallback, and is reported from there.
+    // Modules before 0.1.4 reject `TOKEN`, so fall back to listing the holders. The error need not be examined: if it
+    // has another cause that persists, the fallback reports it.
     let info = read("TOKEN", token).or_else(|_| {
         let some = read("COUNT", PORTABLE_COUNT)?;
         if number_field(&some, "holders") > Some(PORTABLE_COUNT) {
@@ -123,7 +123,7 @@ fn find_grant(server: &mut Connection, key: &[u8], token: i64) -> Result<Option<
 }
 
 /// Releases the quorum grant that has `token`, and returns its owner. Tries each owner in turn, because `LOCK.QINFO`
-/// does not show which owner has which token.
+/// does not show which owner of a shared lock has which token.
 fn release_over_quorum(server: &mut Connection, key: &[u8], token: i64) -> Result<Option<String>> {
     let info = server.call(cmd("LOCK.QINFO").arg(key))?;
     if field(&info, "state").and_then(bytes) == Some(b"unknown") {

@@ -106,8 +106,8 @@ impl Shard {
         })
     }
 
-    /// Maps any address of a replica, such as the one in `INFO replication`, to the address that
-    /// the cluster announces for it.
+    /// Maps a replica's address, such as the one in `INFO replication`, to the address that the cluster announces for
+    /// it. Returns `address` unchanged if it cannot be matched to a replica.
     pub(super) fn announced(&self, address: &Address) -> Address {
         let mut replicas = self.replicas.iter();
         let replica = replicas.find(|replica| is_same(&replica.address, address));
@@ -170,8 +170,8 @@ impl Shard {
         Server::new(self.old.node.at(address))
     }
 
-    /// Warns if a failed failover has left the old primary in a quiet time, in which it grants no locks. That happens
-    /// if it stepped down and then resumed its role, which the module treats as a new promotion.
+    /// Warns if a failed failover has left the old primary in a quiet time, in which it grants no locks. That can
+    /// happen if it stepped down and then resumed its role, which the module treats as a new promotion.
     pub(super) fn report_quiet_time(&mut self) {
         if let Ok(info) = self.old.info()
             && info.is_primary()

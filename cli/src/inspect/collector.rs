@@ -31,8 +31,8 @@ impl Collector {
         }
     }
 
-    /// Takes a snapshot of each node, and merges them. Fails if the nodes cannot be discovered, or if none of them
-    /// replies. The failures of individual nodes are listed in the snapshot's `problems`.
+    /// Takes a snapshot of each node, and merges them. Fails if no snapshot could be taken. Otherwise, the failures of
+    /// individual nodes are listed in the result's `problems`.
     pub(crate) fn collect(&mut self) -> Result<Snapshot> {
         let mut failures = Vec::new();
         let nodes = self.find_nodes(&mut failures)?;

@@ -27,9 +27,9 @@ pub(crate) struct Lock {
     /// The waiters at the front of the queue, which may be fewer than `waiters`.
     pub(crate) queue: Vec<Waiter>,
     pub(crate) watches: Vec<Watch>,
-    /// Milliseconds left of the longest lease: -1 if it never expires, -2 if the lock is free.
+    /// Milliseconds until the lock expires: -1 if it never does, -2 if it is free.
     pub(crate) ttl: i64,
-    /// Milliseconds since the last grant.
+    /// Milliseconds since the lock was granted, if known. For a shared lock, this is the age of its newest share.
     pub(crate) age: Option<i64>,
 }
 

@@ -1,4 +1,4 @@
-//! Detects a server that refuses all acquires.
+//! Detects a server that cannot grant locks.
 //!
 //! The check uses `LOCK.DOCTOR`, because the counters in `INFO lock` miss some refusals: the server sends errors such
 //! as `NOREPLICAS` before the module sees the request.

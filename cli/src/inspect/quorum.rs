@@ -11,8 +11,8 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// How long to wait for a quorum node to reply. A firewall may let only the coordinators reach the nodes, and silently
-/// drop our packets.
+/// How long `connect_to_node` waits for the quorum's nodes to reply. A firewall may let only the coordinators reach the
+/// nodes, and silently drop our packets.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The `INFO` sections that [`Part::of`] needs.
@@ -24,13 +24,13 @@ const NO_MAJORITY: &str =
 /// A server's role in a quorum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// Not a quorum node, as far as `INFO` shows: no coordinator has asked this server to vote on a lock.
+    /// Not a quorum node, as far as `INFO` shows.
     #[default]
     None,
     Node,
     /// A node whose module is too old to count the quorum's waiters.
     OldNode,
-    /// A recently started node that does not vote on lock requests yet, and so sees no new grants or waiters.
+    /// A recently started or promoted node that does not vote on lock requests yet, and so misses new grants.
     StartingNode,
     /// A node that also runs a coordinator, which currently cannot get votes from a majority of the nodes.
     CutOffNode,
@@ -52,8 +52,8 @@ impl Part {
     pub(super) fn of(info: &Value) -> Self {
         let number = |name| info_field(info, name)?.parse::<usize>().ok();
         let is_set = |name| number(name) > Some(0);
-        // `lock_quorum_votes_in_ms` is positive on any server that has just started without a complete append-only
-        // file, even outside a quorum. So it indicates a starting node only if `quorum.nodes` is set too.
+        // `lock_quorum_votes_in_ms` can be positive after a start even on a server outside a quorum. So it counts only
+        // if `quorum.nodes` is set too.
         if is_set("quorum_nodes") && is_set("lock_quorum_votes_in_ms") {
             Self::StartingNode
         } else if !is_set("lock_votes") && !is_set("lock_refused_votes") {
@@ -84,7 +84,7 @@ impl Part {
     }
 }
 
-/// Returns the node at `address`, with the coordinator's credentials. Selects database 0, which
+/// Returns the node at `address`, with the same credentials that we use for `coordinator`. Selects database 0, which
 /// holds the quorum's locks.
 fn node_at(coordinator: &Node, address: &Address) -> Node {
     let node = coordinator.at(address).0;

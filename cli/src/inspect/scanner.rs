@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::time::Instant;
 
-/// How many waiters of a lock are shown by name.
+/// The maximum number of waiters to read from each lock's queue.
 const WAITERS_SHOWN: u32 = 10;
 
 /// The maximum `COUNT` that is sent with `LOCK.CONTENDED` and `LOCK.WATCHED`.

@@ -1,4 +1,4 @@
-//! A point-in-time view of locks and statistics, which can be merged across nodes.
+//! The locks and statistics that were read from a server, which can be merged across nodes.
 
 use super::lock::Lock;
 use super::quorum::Part;
@@ -6,7 +6,8 @@ use super::slowlog::SlowLog;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// The locks of a server or a cluster at one moment.
+/// The result of reading the locks of a server or a cluster once. Statistics are included only if
+/// `Search::with_activity` is set.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Snapshot {
@@ -22,7 +23,7 @@ pub(crate) struct Snapshot {
     pub(crate) locks: Vec<Lock>,
     /// Errors from failed commands and unreachable nodes.
     pub(crate) problems: Vec<String>,
-    /// For each server that refuses all acquires, its address and the cause.
+    /// The address of each server that was found unable to grant locks, with the cause.
     pub(crate) outages: Vec<String>,
     /// The servers that replied.
     pub(crate) nodes: Vec<String>,

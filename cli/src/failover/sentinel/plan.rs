@@ -116,8 +116,8 @@ fn check_views(shard: &Shard, sentinel: &mut Sentinel, checks: &mut Checks) {
     }
 }
 
-/// Collects the rights that the Sentinels' users lack on any server. Fails if a server cannot be
-/// checked.
+/// Collects the ACL permissions that the Sentinels' users lack on the primary or its direct replicas. Fails if one of
+/// these servers cannot be checked.
 fn sentinels_lack(shard: &mut Shard, needs: &[Probe]) -> Result<Vec<Failure>> {
     let mut lacks = Vec::new();
     for server in shard.servers() {
