@@ -1,8 +1,8 @@
 //! Attempts, which are the random ids of acquire rounds, and their encoding as the request id of a hold.
 //!
 //! The request id is `q:` followed by the attempt as sixteen lower-case hex digits. A hold with any other id, or none,
-//! was not acquired through a quorum. A client may choose an id of this form for a single-server lock. The node then
-//! mistakes that lock for a quorum lock, but no other node has its token, so it never gets a majority.
+//! was not acquired through a quorum. If a client chooses an id of this form for a single-server lock, the node
+//! mistakes that lock for a quorum lock. It counts as only that one node's vote towards a majority.
 
 use lock::record::RequestId;
 use std::io::Write;

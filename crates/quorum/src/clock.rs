@@ -1,8 +1,8 @@
 //! The clock from which a coordinator proposes tokens: its own, corrected if a majority of the nodes disagrees.
 //!
-//! Tokens are timestamps, and also determine the order of waiters. A token that is too high raises all later tokens of
-//! its lock, and a request whose token is too low overtakes all other waiters. So a coordinator with a wrong clock
-//! would harm the clients of all the others.
+//! Tokens are timestamps, and also determine the order of waiters. A token that is too high pushes the next tokens of
+//! its lock ahead of the clock, and a request whose token is too low overtakes earlier waiters. So a coordinator with a
+//! wrong clock would harm the clients of other coordinators.
 
 use crate::round::Nodes;
 use lock::fence::Token;
@@ -40,8 +40,8 @@ pub struct Clock {
     /// The coordinator's wall time minus its monotonic time, in microseconds.
     own: i128,
     /// The range in which `own` should lie according to the nodes' clocks. Outside this range, the coordinator's clock
-    /// is either ahead of a majority of the nodes or behind a majority. `None` while fewer than a majority have a clock
-    /// reading.
+    /// is either ahead of a majority of the nodes or behind a majority. `None` unless the last call to `compare` had
+    /// readings from a majority.
     bounds: Option<(i128, i128)>,
     proposed: u64,
 }
@@ -63,12 +63,13 @@ impl Clock {
         self.bounds = least.get(last).copied().zip(most.get(last).copied());
     }
 
-    /// Whether a majority of the nodes has reported its time.
+    /// Whether the last call to `compare` had clock readings from a majority of the nodes.
     pub fn is_compared(&self) -> bool {
         self.bounds.is_some()
     }
 
-    /// By how many microseconds the coordinator's own clock is ahead of the nodes; negative if it is behind.
+    /// How many microseconds are subtracted from the coordinator's wall clock to correct it. Negative if that clock is
+    /// behind.
     pub fn error(&self) -> i128 {
         self.own - self.corrected()
     }
@@ -78,9 +79,8 @@ impl Clock {
         self.bounds.map_or(self.own, within)
     }
 
-    /// Returns the token to propose: the corrected time, raised slightly if needed to exceed the previous proposal,
-    /// unless that would put it more than `MAX_AHEAD` ahead of the clock. Returns `None` if the result is above the
-    /// largest valid token.
+    /// Returns the token to propose, which is normally the corrected time. It may be raised by up to `MAX_AHEAD` to
+    /// exceed the previous proposal. Returns `None` if the result is above the largest valid token.
     pub fn propose(&mut self, now: MonotonicMicros) -> Option<Token> {
         let wall = (i128::from(now.0) + self.corrected()).max(1);
         let wall = u64::try_from(wall).ok()?;

@@ -6,12 +6,12 @@ use crate::reasons::printable_reason;
 use crate::round::{NodeSet, Nodes};
 use lock::time::MonotonicMicros;
 
-/// A node's reply to `STATUS`.
+/// The result of probing a node with `STATUS`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Status {
     /// The node votes. `id` is its unique `run_id`.
     Votes { id: Vec<u8>, clock: Reading },
-    /// The node runs an older release without `STATUS`, and is assumed to vote.
+    /// The node replied, but `STATUS` is unavailable there, as in an older release. The node is assumed to vote.
     Reachable,
     /// The node does not vote, for this reason.
     Fails(String),
@@ -28,8 +28,8 @@ pub enum Contact {
     Late,
 }
 
-/// Returns, for each node, the reason why it does not vote, or `None` if it does. If two addresses lead to the same
-/// server, the second is reported as not voting.
+/// Returns, for each node, the reason why it does not vote, or `None` if it does. Two addresses that report the same
+/// `run_id` lead to the same server, so the second is reported as not voting.
 pub fn faults<'s>(
     statuses: impl IntoIterator<Item = (&'s str, &'s Status)>,
 ) -> Vec<Option<String>> {
@@ -147,16 +147,16 @@ impl Health {
         }
     }
 
-    /// Whether sending `VOTE` to this node is pointless: it is unresponsive, and the remaining nodes cannot form a
-    /// majority. Its vote would arrive too late to count, and would block other coordinators' clients until it is
-    /// undone.
+    /// Whether sending `VOTE` to this node is pointless: it is unresponsive, and too many nodes are down to form a
+    /// majority. Its vote would probably arrive too late to count, and would block other coordinators' clients until it
+    /// is undone.
     pub fn is_vote_futile(&self, node: usize, now: MonotonicMicros) -> bool {
         self.is_late(node)
             && self.is_out_of_reach(node, now)
             && !self.is_majority_without(self.down(now))
     }
 
-    /// Whether the node has been silent for `LONGEST_WAIT`, or its last reply took longer than that.
+    /// Whether an overdue reply from the node is unlikely to arrive within `LONGEST_WAIT`.
     pub fn is_out_of_reach(&self, node: usize, now: MonotonicMicros) -> bool {
         let known = self.known.get(node);
         known.is_some_and(|known| known.latency.is_out_of_reach(now))
@@ -178,7 +178,7 @@ impl Health {
     }
 
     /// The vote latency of the fastest possible majority, in microseconds, if that majority has to include a slow node.
-    /// Returns `None` if there are enough fast nodes, or too few nodes for any majority.
+    /// Returns `None` if there are enough fast nodes, or if even the fast and slow nodes together are no majority.
     pub fn slowness_of_majority(&self, now: MonotonicMicros) -> Option<u64> {
         let present = || self.known.iter().filter(|known| !known.is_gone(now));
         let is_quick =
@@ -230,8 +230,8 @@ impl Health {
         known.is_some_and(|known| known.contact == Contact::Late)
     }
 
-    /// Records the result of a message. Returns true if the result differs from the previous one and contradicts the
-    /// node's status: a faulty node has replied, or a healthy one has failed or timed out.
+    /// Records the result of a message. Returns true if the node seems to have just failed or recovered, so that it is
+    /// worth probing early.
     pub fn contacted(&mut self, node: usize, contact: Contact) -> bool {
         self.known.get_mut(node).is_some_and(|known| {
             let is_new = std::mem::replace(&mut known.contact, contact) != contact;

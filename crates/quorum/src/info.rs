@@ -4,7 +4,7 @@ use super::round::Nodes;
 use lock::fence::Token;
 use std::time::Duration;
 
-/// One node's view of a lock, or the error that it gave.
+/// One node's view of a lock, or the reason why it could not be read.
 #[derive(Debug)]
 pub struct NodeInfo {
     pub address: String,

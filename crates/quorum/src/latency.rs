@@ -1,4 +1,4 @@
-//! Tracks the latency of one node. A node counts as slow for a while after one of its votes has missed the node
+//! Tracks the latency of one node. A node counts as slow for a while if one of its votes arrives after the node
 //! timeout. Here, a vote is any reply that counts towards a majority, including those to renewals and releases.
 
 use lock::time::MonotonicMicros;
@@ -16,9 +16,9 @@ const REMEMBERED_FOR: u64 = 60_000_000;
 /// One node's recent latency. Times are in microseconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Latency {
-    /// The time of the node's last reply, or of its first timeout if it has never replied.
+    /// The time from which the node's silence is measured: its last recorded reply, or else its first timeout.
     heard: Option<MonotonicMicros>,
-    /// Whether the last reply took longer than [`LONGEST_WAIT`].
+    /// Whether the last recorded reply took longer than [`LONGEST_WAIT`].
     is_too_slow: bool,
     slow_vote: Option<SlowVote>,
 }
@@ -32,13 +32,13 @@ struct SlowVote {
 }
 
 impl Latency {
-    /// Records any reply. `took` is its latency, if it was late.
+    /// Records a reply, which need not be a vote. `took` is its latency, if it was late.
     pub fn record(&mut self, took: Option<u64>, now: MonotonicMicros) {
         self.heard = Some(now);
         self.is_too_slow = took.is_some_and(|took| took > LONGEST_WAIT);
     }
 
-    /// Records a timeout. If the node has never replied, its silence is measured from its first timeout.
+    /// Records a timeout. Until a reply is recorded, the node's silence is measured from its first timeout.
     pub fn missed(&mut self, now: MonotonicMicros) {
         self.heard.get_or_insert(now);
     }

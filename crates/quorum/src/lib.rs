@@ -1,10 +1,10 @@
 //! The protocol for locks on a quorum of independent servers, the nodes: Redlock with fencing tokens and queues. This
 //! crate makes the decisions of both coordinator and node. It has no server types or I/O, and reads no clock.
 //!
-//! The coordinator starts a [`round::Round`] for each request, and sends its [`round::Message`]s to all nodes. On each
-//! server, [`node::Node`] decides the reply and the change to the key. The round counts the replies until it has a
-//! [`round::Outcome`] for the client. After a failed acquire, [`turn::Turn`] (with `BLOCK`) or [`tie::Tie`] (without)
-//! decides when to retry.
+//! To acquire, renew or release a lock, the coordinator starts a [`round::Round`] and sends its [`round::Message`]s to
+//! the nodes. On each server, [`node::Node`] decides the reply and the change to the key. The round counts the replies
+//! until it has a [`round::Outcome`] for the client. After a failed acquire, [`turn::Turn`] (with `BLOCK`) or
+//! [`tie::Tie`] (without) decides when to retry.
 //!
 //! * `reply_timeout.rs`: how long a round waits for late replies.
 //! * `health.rs`, `latency.rs`: which nodes vote, and how fast they reply.

@@ -13,7 +13,8 @@ use lock::time::MonotonicMillis;
 /// The result of a renewal.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Extended {
-    /// Renewed: the hold's token, its attempt, and the deadline for the caller to write (`None` for no expiry).
+    /// The lease is renewed. Carries the hold's token and attempt, and the deadline that the caller must write (`None`
+    /// for no expiry).
     Until(Token, Attempt, Option<Deadline>),
     /// Another owner holds the lock exclusively, or this owner's hold has another token or was not acquired through a
     /// quorum.

@@ -11,8 +11,8 @@
 //! - If a clock change expires a key early, the lock stays reserved for the rest of its lease (`promises.rs`).
 //! - Waiters are served in order (`queue.rs`).
 //!
-//! If the owner re-enters the lock, the hold keeps its original attempt. Every message about the hold applies to all
-//! its re-entries, and undoing the vote ends them all.
+//! If the owner re-enters the lock on this node without a `REQID`, the hold keeps its attempt. Messages about the hold
+//! then apply to all its re-entries, and undoing the vote ends them all.
 
 mod contention;
 mod ended;
@@ -70,8 +70,8 @@ impl Memory {
         self.notify(Room::of(found.state), expiry, now);
     }
 
-    /// Notifies the waiters whose turn it is, after a release or a timer. The key is not read: only the in-memory
-    /// copies of the leases in `promises` determine whether the lock is still held.
+    /// Notifies the waiters whose turn it is, when the lock may have become free. The key is not read: only the
+    /// in-memory copies of the leases in `promises` determine whether the lock is still held.
     pub(crate) fn freed(&mut self, now: MonotonicMillis) {
         self.notify(Room::Everybody, None, now);
     }
