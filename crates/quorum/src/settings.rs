@@ -18,8 +18,8 @@ pub struct Settings {
     pub nodes: String,
     /// The time after which a node's reply is overdue.
     pub node_timeout_ms: u64,
-    /// The base delay before a waiting acquire is retried, in milliseconds. The retry comes sooner if the nodes report
-    /// that the lock is free.
+    /// The base delay before a waiting acquire is retried, in milliseconds. The retry can come sooner if the nodes
+    /// report that the lock is free.
     pub retry_delay_ms: u64,
     /// The maximum random addition to the retry delay.
     pub retry_jitter_ms: u64,

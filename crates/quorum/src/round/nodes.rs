@@ -1,6 +1,6 @@
 //! The size of a quorum and of its majority, and a set type for node indexes.
 
-/// The maximum size of a quorum. Every request goes to all nodes, so more would only slow it down.
+/// The maximum number of nodes. A round sends its request to all nodes, so each further node makes it more expensive.
 pub const MAX_NODES: usize = 15;
 
 /// The number of configured nodes, from 1 to [`MAX_NODES`]. Nodes are identified by zero-based index.

@@ -6,8 +6,8 @@ use lock::lease::Ttl;
 /// if that is less than 1.
 ///
 /// `elapsed` is the time since the round began, in microseconds of a monotonic clock. It is rounded up to milliseconds.
-/// The nodes' leases began no earlier than the round. The 1 % of `ttl` allows for clocks that run at different speeds,
-/// and the 2 ms allow for the limited precision of key expiry.
+/// All of it is deducted, because a node may have started the lease as soon as the round began. The 1 % of `ttl` allows
+/// for clocks that run at different speeds, and the 2 ms allow for the limited precision of key expiry.
 pub fn validity(ttl: Ttl, elapsed: u64) -> Option<u64> {
     longest_validity(ttl)
         .checked_sub(elapsed.div_ceil(1_000))

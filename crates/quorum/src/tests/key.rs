@@ -8,7 +8,7 @@ use lock::share::MAX_DEADLINE;
 use lock::time::UnixMillis;
 use std::collections::BTreeMap;
 
-/// What a key holds: a record, or shares by owner.
+/// The contents of a lock's key: nothing, an exclusive holder's record, or the readers' shares indexed by owner.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) enum Key {
     #[default]
@@ -18,7 +18,7 @@ pub(super) enum Key {
 }
 
 impl Key {
-    /// Decodes the key as the module does for a real one.
+    /// Returns the state of the lock as seen by a request from `owner` with the id `request`.
     pub(super) fn state(&self, owner: u8, request: Option<RequestId<'_>>) -> LockState<'_> {
         match self {
             Self::None => LockState::Free,

@@ -1,8 +1,8 @@
 //! Random histories with slow nodes, in which rounds wait for late replies as a coordinator does.
 //!
-//! Rounds, reply timeouts and nodes are the production code. Each client has its own coordinator. It acquires the lock,
-//! renews it a few times, and releases it or lets it expire. Messages stay in order. The delay in each direction
-//! changes at random, and can exceed both the node timeout and the lease.
+//! Rounds and reply timeouts are the production code, and nodes come from `node.rs`. Each client has its own
+//! coordinator. A client acquires the lock, may renew it, and releases it or lets it expire. Messages stay in order.
+//! The delay in each direction changes at random, and can exceed both the node timeout and the lease.
 
 use super::node::{Fault, Node, Sender};
 use crate::attempt::Attempt;
@@ -23,8 +23,7 @@ const TIMEOUT: u32 = 100;
 const TTL: u32 = 3_000;
 const DELAYS: [u32; 8] = [0, 0, 30, 150, 250, 500, 900, 3_500];
 
-/// The number of acquire rounds per history. A test node records ended attempts in a 64-bit set, so it cannot
-/// distinguish more.
+/// The number of acquire rounds per history. Each round needs its own bit in the 64-bit set `Node::ended`.
 const ATTEMPTS: u64 = 63;
 const CLIENTS: usize = 2;
 
@@ -50,7 +49,7 @@ struct Client {
     links: Vec<(VecDeque<Mail>, [u32; 2])>,
     /// The time of the client's next request. `None` while it waits for a reply.
     next: Option<u32>,
-    /// While the client holds the lock, its token and the time until which it may rely on the lock.
+    /// The client's latest token, and the time until which it may rely on the lock. Cleared when it starts a release.
     hold: Option<(Token, u32)>,
 }
 

@@ -74,7 +74,7 @@ fn bit(attempt: Attempt) -> u64 {
 }
 
 impl Node {
-    /// The exclusive hold that the key has.
+    /// The exclusive hold stored in the key, if any.
     pub(super) fn hold(&self) -> Option<Hold> {
         let Key::Record(value, deadline) = &self.key else {
             return None;
@@ -112,7 +112,7 @@ impl Node {
         self.key != Key::None
     }
 
-    /// When the last lease ends: the later of the key's deadline and the node's copy of it on the monotonic clock.
+    /// When the last lease ends. This includes leases that the node remembers although the key is gone.
     pub(super) fn until(&self) -> Option<u32> {
         let promised = self.memory.promised_until();
         let promised = promised.map(|until| u32::try_from(until.0).expect("soon"));
@@ -256,7 +256,7 @@ impl Node {
     }
 }
 
-/// The attempt that a message names.
+/// The attempt that `message` names, or `Attempt::NONE` if it names none.
 fn attempt_of(message: Message) -> Attempt {
     match message {
         Message::Vote { attempt, .. }

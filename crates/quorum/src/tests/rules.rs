@@ -1,4 +1,4 @@
-//! Unit tests for each rule of a round, and property tests for all of them together.
+//! Unit tests and property tests for the rules of a round.
 
 use super::node::{Node, Sender};
 use crate::attempt::Attempt;
@@ -246,7 +246,7 @@ fn a_late_node_is_told_only_while_the_majority_surely_has_the_lock() {
     assert!(round.is_done());
 }
 
-/// The lock is not granted if the majority replies so late that no time is left of the lease (node-redlock#369).
+/// The lock is not granted if the majority replies only after the lock's validity has run out (node-redlock#369).
 #[test]
 fn a_slow_majority_uses_up_the_validity() {
     let mut round = begin(acquire(), 3);
@@ -308,8 +308,8 @@ fn a_round_fails_as_soon_as_it_is_clear_why() {
         (&[bad, lost, no, bad], None),
         (&[bad, lost, lost], None),
         // In these cases the first three replies already rule out a grant, but do not determine the outcome. The round
-        // must go on until three nodes have given a valid reply (`NotAcquired`), or three have failed or timed out
-        // (`NoQuorum`).
+        // must go on until three nodes have either granted or refused (`NotAcquired`), or three have failed or timed
+        // out (`NoQuorum`).
         (
             &[no, bad, lost, granted(5), granted(5)],
             Some(Outcome::NotAcquired),
@@ -354,8 +354,8 @@ fn the_reason_is_told_if_nodes_are_missing_and_not_if_they_refuse() {
         ..Counts::default()
     };
     assert_eq!(outcome(&[bad, granted(5), lost]), Outcome::NoQuorum(counts));
-    // Two refusals from four nodes rule out a grant. The outcome is still `NoQuorum`, because `NotAcquired` needs valid
-    // replies from three nodes.
+    // Two refusals from four nodes rule out a grant. The outcome is still `NoQuorum`, because `NotAcquired` needs a
+    // grant or refusal from three nodes.
     let counts = Counts {
         refused: 2,
         failed: 1,
@@ -440,7 +440,7 @@ fn a_renewal_counts_those_that_agree_on_the_hold() {
     }
 }
 
-/// A renewal restores the lock on nodes that lost it (redsync#186).
+/// A successful renewal restores the lock on nodes that lost it (redsync#186).
 #[test]
 fn a_renewal_locks_those_again_that_lost_it() {
     let relock = |node, within| {
@@ -544,8 +544,8 @@ fn a_release_is_carried_to_nodes_that_did_not_end_the_hold() {
         NodeReply::Unknown,
         NodeReply::Released(Attempt(2)),
     ] {
-        // Two nodes release the hold, and one replies `other`. That node may still have the hold, so it must get an
-        // `UNVOTE`, whether it replies before or after the round is decided.
+        // Two nodes release the hold, and one replies `other`. That node may still have the hold, or get it from a late
+        // `VOTE`. So it must be sent an `UNVOTE`, whether it replies before or after the round is decided.
         let mut round = begin(Request::Release { token: None }, 3);
         assert_eq!(all_answer(&mut round, &[RELEASED, other]), []);
         let steps = round.replied(2, RELEASED, at(0));
@@ -816,8 +816,8 @@ proptest! {
         }
     }
 
-    /// Whenever a client disconnects during an acquire, no reachable node keeps its hold, and the round produces no
-    /// further outcome.
+    /// No matter when a client disconnects during an acquire, no reachable node keeps the client's hold, and the round
+    /// produces no further outcome.
     #[test]
     fn a_client_that_goes_leaves_nothing(
         plans in prop::collection::vec(plan(), 1..=7),

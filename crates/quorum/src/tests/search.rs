@@ -1,9 +1,9 @@
 //! A bounded model checker: explores the interleavings of two clients, their rounds, the nodes and the messages.
 //!
-//! Rounds are the production code, and nodes come from `node.rs`. A message or reply can arrive at any later time or
-//! never, and a limited number of messages are duplicated. A node that restarts with its data is equivalent to delayed
-//! messages, so it needs no separate event. Time passes in ticks. A lease can expire one tick before its `ttl`, which
-//! is the clock drift that rounds allow for, or at any later time.
+//! Rounds are the production code, and nodes come from `node.rs`. Within the limits of a `Setup`, messages are delayed,
+//! lost, reordered or duplicated. A node that pauses and keeps its state is equivalent to delayed messages, so it needs
+//! no separate event. Time passes in ticks. A lease can expire one tick before its `ttl`, which is the clock drift that
+//! rounds allow for, or at any later time.
 //!
 //! Invariants:
 //!
@@ -12,7 +12,7 @@
 //!   succeeds with a lower token afterwards.
 //! * Optionally: once all messages have arrived and all clients have released, no node has a hold.
 //!
-//! Further searches each disable one rule, and must find a violation.
+//! Some searches break a rule or an assumption of the protocol on purpose, and must find a violation.
 
 use super::node::{Fault, Node, Sender};
 use crate::attempt::Attempt;
@@ -46,7 +46,7 @@ enum Op {
 )]
 #[derive(Clone, Copy)]
 struct Setup {
-    /// The operations of each client, in order. The search tries every possible start time for each.
+    /// The operations of each client, in order. The search varies when each operation starts.
     scripts: [&'static [Op]; 2],
     /// Whether each client acquires the lock in shared mode.
     shares: [bool; 2],
@@ -83,7 +83,7 @@ struct Setup {
     fault: Option<Fault>,
 }
 
-/// The wall time at tick 0, which a coordinator with a correct clock proposes as its token.
+/// The wall time at tick 0. Coordinators propose their wall time as the token, so tokens start near this value.
 const EPOCH: u64 = 10;
 
 const ALL: &[usize] = &[0, 1, 2];
@@ -137,7 +137,7 @@ struct Running {
 #[derive(Clone, Debug, Default)]
 struct Client {
     rounds: Vec<Rc<Running>>,
-    /// The token of its last grant.
+    /// The token of the client's last successful acquire or renewal.
     token: Option<Token>,
     /// The client relies on its lock while the current tick is less than this value.
     until: u32,
