@@ -11,12 +11,12 @@ const LONGEST: (usize, usize) = (120, 1_000);
 pub struct NodeFailure {
     /// The node's `host:port`.
     pub address: String,
-    /// The node's error reply, or the connection error.
+    /// What went wrong, such as an error reply, a connection error or a timeout.
     pub reason: String,
 }
 
-/// Builds the text of `NOQUORUM`: how many nodes agreed, how many are needed, and why the others failed. The nodes'
-/// error messages are truncated if long, and their control characters are escaped.
+/// Builds the text of `NOQUORUM`: how many nodes agreed or refused, how many are needed, and which failed and why. The
+/// nodes' error messages are truncated if long, and their control characters are escaped.
 pub fn describe(counts: Counts, failures: &[NodeFailure]) -> String {
     let Counts {
         agreed, refused, ..
@@ -53,7 +53,7 @@ pub(crate) fn printable_reason(reason: &str) -> String {
     printable(reason, LONGEST.0)
 }
 
-/// Escapes control characters, and truncates to `longest` characters plus `...`.
+/// Takes the first `longest` characters of `text`, and escapes control characters. Appends `...` if `text` is longer.
 fn printable(text: &str, longest: usize) -> String {
     let mut shown = String::new();
     for (count, letter) in text.chars().enumerate() {

@@ -16,7 +16,7 @@ pub struct ReplyTimeout {
     start: MonotonicMicros,
     /// The node timeout, in microseconds.
     timeout: u64,
-    /// The nodes that were known to be slow, or had just timed out, when the round began.
+    /// The nodes that were slow, or whose last message got no reply in time, as of the start of the round.
     late: NodeSet,
     replied: NodeSet,
     /// The time at which the replies first formed a majority, if they have.
@@ -58,8 +58,8 @@ impl ReplyTimeout {
             |moment: MonotonicMicros, micros| MonotonicMicros(moment.0.saturating_add(micros));
         let longest = after(self.start, LONGEST_WAIT);
         // Decide whether to keep waiting for a slow node after a majority has replied. That majority may include a node
-        // that lacks the lock, and refuses quickly because it needs no fsync. A renewal then succeeds only if the round
-        // also waits for the slow node, which has the lock.
+        // that lacks the lock, and refuses quickly because it needs no fsync. A renewal may then depend on the reply of
+        // a slow node that has the lock.
         let is_needed = match stake {
             Stake::Nothing => false,
             Stake::Reply => health.is_in_slow_majority(node, now),

@@ -1,8 +1,8 @@
 //! Promises: a node's copy of each lease on the monotonic clock.
 //!
-//! A key expires by the wall clock. If that clock is set forward, the key expires while the client still relies on the
-//! lock. So a node refuses conflicting requests until the lock is released or deleted, or the lease has expired on both
-//! clocks.
+//! A key expires by the wall clock. If that clock is set forward, the key can expire while the client still relies on
+//! the lock. So a node refuses conflicting requests until the lock is released or deleted, or the lease has expired on
+//! both clocks.
 
 use super::queue::Room;
 use crate::attempt::Attempt;
@@ -108,8 +108,8 @@ impl Promises {
         }
     }
 
-    /// Returns which requests the unexpired promises allow (all, only readers, or none), and the time at which all
-    /// promises will have expired.
+    /// Returns which requests the unexpired promises allow (all, only readers, or none). Also returns when the last of
+    /// those promises will have expired, or `None` if there are none.
     pub(super) fn room(&self, now: MonotonicMillis) -> (Room, Option<MonotonicMillis>) {
         let Some(until) = self.until().filter(|until| *until >= now) else {
             return (Room::Everybody, None);

@@ -68,7 +68,7 @@ struct Waiting {
     keep_ms: u64,
     /// When the waiter last joined or refreshed its place.
     asked: MonotonicMillis,
-    /// When the waiter was told that the lock is free.
+    /// When the waiter was notified that the lock is free, or joined the queue already knowing that.
     notified: Option<MonotonicMillis>,
 }
 
@@ -82,7 +82,7 @@ impl Waiting {
         MonotonicMillis(from.0.saturating_add(ms))
     }
 
-    /// When this waiter is dropped regardless of its position in the queue, unless its coordinator repeats the `VOTE`.
+    /// When this waiter times out even if it is not first in the queue.
     fn remembered_until(&self) -> MonotonicMillis {
         let ms = self.keep_ms.saturating_mul(IDLE_TIMEOUT_FACTOR);
         MonotonicMillis(self.asked.0.saturating_add(ms)).max(self.until())
@@ -115,7 +115,7 @@ pub(super) struct Queue {
     writers: BTreeSet<Place>,
     /// All places, ordered by the time at which they expire ([`Waiting::remembered_until`]).
     ends: BTreeSet<(MonotonicMillis, Place)>,
-    /// When the lock expires unless it is renewed.
+    /// When to recheck the queue, because the lock may have expired by then.
     free_at: Option<MonotonicMillis>,
     /// The waiters that still have to be sent a notification that the lock is free.
     notifications: Vec<Place>,
@@ -172,8 +172,8 @@ impl Queue {
         }
     }
 
-    /// Drops timed-out waiters, and notifies those whose turn it is unless they were notified before. `end` is the
-    /// expiry of the lock, if it is held.
+    /// Drops timed-out waiters, and notifies those whose turn it is unless they are already marked as notified. If the
+    /// lock is held, `end` is when to check whether it has expired.
     pub(super) fn notify(
         &mut self,
         room: Room,
@@ -223,7 +223,7 @@ impl Queue {
         }
     }
 
-    /// Drops the waiters that have not been refreshed for too long, wherever they are in the queue.
+    /// Drops the waiters whose `remembered_until` has passed, wherever they are in the queue.
     fn drop_forgotten(&mut self, now: MonotonicMillis) {
         while self.ends.first().is_some_and(|(end, _)| *end < now)
             && let Some((_, place)) = self.ends.pop_first()

@@ -118,7 +118,7 @@ pub enum Voted {
 /// The period in which a node accepts a `RELOCK`, the message that restores a hold which the node reported missing.
 #[derive(Clone, Copy, Debug)]
 pub struct Window {
-    /// When the node reported the lock as missing, by its own monotonic clock.
+    /// The start of the period by the node's monotonic clock, normally when the node reported the lock as missing.
     pub at: MonotonicMillis,
     /// The length of the period, in milliseconds.
     pub within: u64,
@@ -126,8 +126,8 @@ pub struct Window {
 
 impl Window {
     /// Whether less than `within` milliseconds have passed since `at`, so that the hold may still be restored. After
-    /// that, another owner may have the lock. Also returns false if `at` is in the future, which means that it was read
-    /// before a restart reset the monotonic clock.
+    /// that, another owner may have the lock. Also returns false if `at` is in the future, which can happen if it was
+    /// read before a restart reset the monotonic clock.
     fn is_open(&self, now: MonotonicMillis) -> bool {
         let passed = now.0.checked_sub(self.at.0);
         passed.is_some_and(|passed| passed < self.within)

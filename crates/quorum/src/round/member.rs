@@ -11,7 +11,7 @@ pub(crate) enum Member {
     Asked,
     /// The node granted a different token than the round chose, and has been sent `SETTLE` to change it.
     Settling,
-    /// The node's reply to the first message, or to the `SETTLE` that the round waited for.
+    /// The round no longer waits for the node, and has recorded this result for it.
     Replied(NodeReply),
 }
 

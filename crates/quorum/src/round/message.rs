@@ -101,13 +101,14 @@ pub enum NodeReply {
     NotYours,
     /// The lock is free on this node. A renewal also gets this reply if only other readers hold it.
     NoLock {
-        /// The node's monotonic time. A [`Message::Relock`] sends it back, so that the node can reject a late one.
+        /// The node's monotonic time. A [`Message::Relock`] sends it back, so that the node can reject a late one. For
+        /// a release, this field is 0.
         at: MonotonicMillis,
     },
     /// The message was not sent, or the node returned an error or an unexpected reply.
     Failed,
-    /// No reply arrived, because of a timeout or a broken connection. The node may have executed the message, or may
-    /// still do so.
+    /// No reply arrived, for example because of a timeout or a broken connection. The node may have executed the
+    /// message, or may still do so.
     Unknown,
 }
 
@@ -166,9 +167,9 @@ impl Counts {
 pub enum Outcome {
     /// The client holds the lock for `validity` milliseconds from now, at least 1.
     Acquired { token: Token, validity: u64 },
-    /// A majority replied, but too few granted the lock: others hold it or are competing for it. A round that was
-    /// [withdrawn](super::Round::withdraw) has this outcome even if a majority granted the lock. The attempt's votes
-    /// are undone, and a retry may succeed.
+    /// A majority replied, but too few granted the lock, usually because others hold it or are competing for it. A
+    /// round that was [withdrawn](super::Round::withdraw) has this outcome even if a majority granted the lock. The
+    /// attempt's votes are undone, and a retry may succeed.
     NotAcquired,
     /// The client keeps the lock for `validity` milliseconds from now, at least 1.
     Renewed { token: Token, validity: u64 },
@@ -176,7 +177,7 @@ pub enum Outcome {
     Released,
     /// The client does not hold the lock on a majority, and at least one node replied [`NodeReply::NotYours`].
     NotYours,
-    /// The client does not hold the lock on a majority, and no node replied [`NodeReply::NotYours`].
+    /// The client does not hold the lock on a majority, and no node has replied [`NodeReply::NotYours`] so far.
     NoLock,
     /// Too many nodes failed or timed out, or the `ttl` ran out before a majority agreed. After a failed renewal, the
     /// client can still rely on its lock for as long as an earlier reply said.
@@ -188,6 +189,6 @@ pub enum Outcome {
 pub enum Step {
     /// Send a message to the node of this index.
     Send { node: usize, message: Message },
-    /// Reply to the client. Occurs once per round, unless the client disconnects first.
+    /// The round is decided: reply to the client, or retry a failed acquire. Occurs at most once per round.
     Reply(Outcome),
 }

@@ -1,8 +1,8 @@
 //! A round: one client request, sent to all nodes in parallel and decided by their replies.
 //!
 //! A [`Round`] consumes replies and returns the steps to take. The caller sends each [`Message`] with a timeout, and
-//! passes in every reply, even after the outcome. It must send a round's messages to each node in order. The network
-//! may still lose, delay, reorder or duplicate them.
+//! keeps passing in replies after the round is decided. It must send a round's messages to each node in order. The
+//! network may still lose, delay, reorder or duplicate them.
 //!
 //! A majority is always counted among the *configured* nodes, so the two sides of a partition cannot both have one.
 //!
@@ -30,7 +30,7 @@
 //! `Vote` and `Relock` for a recently ended attempt are `Refused`.
 //!
 //! A node that may have lost its data replies [`Failed`](NodeReply::Failed) to `Vote`, `Settle` and `Relock` until the
-//! longest allowed `ttl` has passed. It then uses its clock as its highest token.
+//! longest allowed `ttl` has passed, or `LOCK.QUIET END` ends the wait. It then raises `highest` to the current time.
 //!
 //! **Restarting a lease never shortens it.** A renewal with a shorter `ttl` can fail although nodes have executed it.
 //! The client then still relies on its earlier, longer lease.
@@ -43,9 +43,9 @@
 //!
 //! # Why tokens rise
 //!
-//! The coordinator picks the highest token among the first majority of grants, and replies to the client only once a
-//! majority stores that token. Any two majorities overlap, so the next acquire includes a node that knows the token and
-//! grants a higher one.
+//! The coordinator picks the highest token among the first majority of grants, and gives the client the lock only after
+//! a majority has stored that token. Any two majorities overlap, so the next acquire includes a node that knows the
+//! token and grants a higher one.
 //!
 //! A late message must not restore a token after another owner has had the lock, or a renewal could find a majority for
 //! it. A late `Vote` can get the old token only on nodes outside the later owner's majority, which are too few. A late
@@ -89,12 +89,12 @@ pub(crate) enum Stage {
 /// What depends on the outstanding replies of a round. It determines how long the round waits for slow nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stake {
-    /// The round is already decided, or is an acquire that no majority has granted yet.
+    /// Little is lost by giving up on slow nodes, as in an acquire that no majority has granted yet.
     Nothing,
-    /// The round is a release, or an acquire that a majority has granted with different tokens. The outstanding replies
-    /// decide what the client is told, but no holder loses its lock if they never arrive.
+    /// The outstanding replies decide what the client is told, but no holder loses its lock if they never arrive. An
+    /// example is an undecided release.
     Reply,
-    /// The outstanding replies decide whether a holder keeps its lock.
+    /// The outstanding replies can affect whether a holder keeps its lock, as in a renewal.
     Lease,
 }
 
@@ -130,8 +130,8 @@ impl Round {
 
     /// Records a node's reply, or its timeout as [`NodeReply::Unknown`].
     ///
-    /// Only the first reply to a message counts. Replies to messages that the round does not wait for, such as a repair
-    /// after the outcome, are ignored.
+    /// The reply is ignored unless the round is waiting for one from this node. Do not pass in the result of an
+    /// `UNVOTE`, because it could be mistaken for the reply to the `VOTE`.
     pub fn replied(&mut self, node: usize, reply: NodeReply, now: MonotonicMicros) -> Vec<Step> {
         let Some(member) = self.members.get_mut(node) else {
             return Vec::new();
@@ -203,13 +203,14 @@ impl Round {
         self.start
     }
 
-    /// Whether a node has granted the lock. Returns false while the round waits for that node's reply to a `SETTLE`.
+    /// Whether the round counts this node as having granted the lock. Returns false while it waits for the node's reply
+    /// to a `SETTLE`.
     pub fn has_granted(&self, node: usize) -> bool {
         let member = self.members.get(node);
         member.is_some_and(|member| member.granted().is_some())
     }
 
-    /// Whether a node failed, or did not reply in time.
+    /// Whether the result recorded for this node is `Failed` or `Unknown`.
     pub fn has_failed(&self, node: usize) -> bool {
         let member = self.members.get(node);
         matches!(
