@@ -15,8 +15,8 @@ pub(super) const MAX_LAG: &str = "min-replicas-max-lag";
 const USUAL_MAX_TTL_MS: u64 = 60_000;
 pub(super) const USUAL_LAG_S: u64 = 2;
 
-/// The lowest safe `down-after-milliseconds` for a `min-replicas-max-lag` of `lag_s` seconds. An isolated primary must
-/// have begun to refuse writes before Sentinel replaces it.
+/// The lowest `down-after-milliseconds` that the doctor accepts for a `min-replicas-max-lag` of `lag_s` seconds. An
+/// isolated primary must have begun to refuse writes before Sentinel replaces it.
 pub(super) fn needed_down_after_ms(lag_s: u64) -> u64 {
     lag_s.saturating_add(3).saturating_mul(1_000)
 }
@@ -88,8 +88,8 @@ pub(super) fn judge(members: &mut [Member], replacement: Replacement) -> Cost {
     Cost::new(&victim.unwrap_or_default(), members, two_holders, &pause).and(restart_loss(members))
 }
 
-/// Warns of replicas that follow another replica. Not for clusters, which need a different fix. The
-/// first member is the primary.
+/// Warns of replicas that follow another replica. The warning advises `REPLICAOF`, which does not work in a cluster.
+/// The first member is the primary.
 pub(super) fn warn_of_chains(members: &mut [Member]) {
     // Take the primary's address from a direct replica. The address that the doctor used may be a
     // socket or a loopback address.

@@ -148,7 +148,8 @@ fn knows_of(replica: &mut Member, slot: &OpenSlot) -> bool {
     read_table(replica).is_none_or(|table| table.own.open_slots.contains(slot))
 }
 
-/// How often this node has sent or received keys by `MIGRATE`.
+/// Counts this node's successful `MIGRATE` and `RESTORE-ASKING` calls. The count rises while a reshard moves keys from
+/// or to the node.
 fn count_moves(member: &mut Member) -> Option<u64> {
     let info = Info(member.server.call(("INFO", "commandstats")).ok()?);
     let successes = |command| {

@@ -19,8 +19,7 @@ pub(super) fn unknown(members: &mut [Member], failure: &Failure) -> Replacement 
     Replacement::Unknown
 }
 
-/// Checks whether the Sentinels could replace a crashed primary, and returns that verdict with a report for each
-/// Sentinel.
+/// Checks whether the Sentinels could replace a crashed primary. Returns that verdict and the reports on the Sentinels.
 ///
 /// Replicas that Sentinel remembers, but that are unreachable and disconnected, are removed from `members`. Their
 /// reports are returned too.
@@ -120,8 +119,9 @@ fn check_roles(members: &mut [Member]) {
     }
 }
 
-/// Whether a replica would let Sentinel promote it. Returns `None` if a command is disabled or renamed, since the
-/// Sentinels may know its new name. If the check cannot run, adds a warning and returns `Some(true)`.
+/// Whether a replica accepts the commands with which Sentinel promotes it. Returns `None` if one of them is disabled or
+/// renamed, since the Sentinels may know its new name. If the check cannot run, adds a warning and returns
+/// `Some(true)`.
 fn accepts_promotion(replica: &mut Member, service: &str) -> Option<bool> {
     let Member { server, report, .. } = replica;
     let lacks = match sentinel_rights::hidden_command(server) {

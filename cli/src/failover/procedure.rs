@@ -133,7 +133,7 @@ pub(super) fn carry_out(checked: Checked) -> Result<()> {
     proved
 }
 
-/// Discovers the primary to replace, and all its replicas.
+/// Discovers the primary to replace, and its replicas.
 fn find(target: &Target, options: &Options, checks: &mut Checks) -> Result<Group> {
     let Ok([entry]) = <[_; 1]>::try_from(discovery::entries(target)?) else {
         return Err(Failure::usage(

@@ -16,8 +16,8 @@ const MAX_TTL: &str = "lock.max-ttl";
 const GIVE: Probe = Probe::new("lock.quiet", &["LOCK.QUIET", "PROOF"]);
 const TAKE: Probe = Probe::new("lock.quiet", &["LOCK.QUIET", "END", "PROOF", "-"]);
 
-/// Refuses the failover if one of `candidates` would have to pause grants after its promotion (the quiet time), and
-/// `LOCK.QUIET PROOF` could not end that pause early.
+/// Refuses the failover if it finds an obstacle to `LOCK.QUIET PROOF` for one of `candidates`. Without that proof, the
+/// promoted replica would pause grants for its whole quiet time.
 pub(super) fn check(
     shard: &mut Shard,
     candidates: &[Address],
@@ -47,7 +47,8 @@ fn has_no_quiet_time(server: &mut Server) -> Result<bool> {
     Ok(text_field(&settings, MAX_TTL).as_deref() == Some("0"))
 }
 
-/// Checks that `old` could issue a `LOCK.QUIET PROOF` that `new` would accept. If not, returns the reason and its fix.
+/// Looks for a reason why `old` could not issue a `LOCK.QUIET PROOF`, or why `new` would not accept it. Returns the
+/// first one found.
 fn obstacle(old: &mut Server, new: &mut Server, is_cluster: bool) -> Result<Option<Failure>> {
     for (server, probe) in [(&mut *old, GIVE), (&mut *new, TAKE)] {
         if !server.info()?.knows_proofs() {

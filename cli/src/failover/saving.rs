@@ -11,8 +11,8 @@ use crate::reply::{error, items, text};
 const RISK: &str = "a restart in its old role can make two primaries";
 const START: &str = "whether the server starts after CONFIG REWRITE";
 
-/// Prefixes of the `LOCK.DOCTOR` notes that are printed as warnings. They do not block the failover, because the
-/// restart problems that they describe exist with or without `CONFIG REWRITE`.
+/// Prefixes of the `LOCK.DOCTOR` notes that are printed as warnings. These notes describe possible problems at the next
+/// restart. They do not block the failover, because they apply with or without `CONFIG REWRITE`.
 const RESTART_WARNINGS: [&str; 4] = [
     "replicaof is set",
     "the loadmodule line",
@@ -79,8 +79,8 @@ pub(super) fn check_right(shard: &mut Shard, is_dry_run: bool, checks: &mut Chec
     Ok(())
 }
 
-/// Runs `CONFIG REWRITE` before any role changes. That is the only way to learn whether a server
-/// can replace its configuration file.
+/// Runs `CONFIG REWRITE` before any role changes, to learn in time whether the servers can replace their configuration
+/// files.
 pub(super) fn rehearse(shard: &mut Shard) -> Result<()> {
     for server in shard.servers() {
         if has_file(server)? {

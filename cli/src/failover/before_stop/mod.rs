@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The number of steps in a failover that can each take a full timeout: the replicas catch up, one is promoted, it
 /// accepts the old primary's `LOCK.QUIET PROOF`, and the other replicas follow it.
 const FAILOVER_STEPS: u32 = 4;
-/// The shortest timeout for one failover step. Sentinel needs up to two seconds to promote a replica.
+/// The shortest timeout for one failover step. Sentinel can take about two seconds to promote a replica.
 const MIN_STEP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest timeout for one failover step. It is short because a step can pause writes, including lease renewals.
 const MAX_STEP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -199,8 +199,8 @@ impl Hook {
         }
     }
 
-    /// Runs the failover. If a step fails after this server has become a replica, the error is only
-    /// recorded, because the new primary may still need this server.
+    /// Runs the failover. If a step fails after this server has become a replica, the error is reported but not
+    /// returned. The hook must keep delaying the shutdown, because the new primary may need this replica.
     fn hand_over(&mut self, mut checked: Checked) -> Result<()> {
         if id(&checked.shard.old.info()?) != self.run_id {
             return Err(Failure::failed(

@@ -82,9 +82,9 @@ impl Observer {
         }
     }
 
-    /// Returns the target for the failover, preferring a Sentinel on another host as its leader. In
-    /// Valkey, if the elected leader stops, the other Sentinels postpone every failover for twice
-    /// their `failover-timeout`.
+    /// Returns the target for the failover. Prefers a Sentinel on another host to lead it, since the primary's host may
+    /// be shutting down. If the leader of a coordinated Valkey failover stops, the Sentinels that voted for it start no
+    /// failover for twice their `failover-timeout`.
     pub(super) fn failover_target(&self) -> Target {
         let mut target = self.target.clone();
         let sentinels = self.views.iter().filter_map(|(name, view)| {

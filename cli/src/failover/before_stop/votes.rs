@@ -1,9 +1,10 @@
 //! Estimates when a Redis cluster will be willing to vote for a failover of the stopping server.
 //!
-//! After voting to replace a primary, Redis does not vote to replace it again for twice `cluster-node-timeout`. No
-//! command shows when it last voted. But if the server's previous shutdown also used `--before-stop`, the vote came
-//! just before the server's last start, so its uptime gives an estimate. Valkey does not apply this delay to manual
-//! failovers.
+//! After voting to replace a primary, Redis does not vote to replace it again for twice `cluster-node-timeout`. The
+//! supported Valkey versions do not apply this delay to manual failovers.
+//!
+//! No command shows the time of the last vote, so it is estimated from the stopping server's uptime. If `--before-stop`
+//! ran a failover at the server's last restart, the vote came just before that restart.
 
 use crate::connect::{Node, cluster};
 use crate::deployment::{Info, Server};

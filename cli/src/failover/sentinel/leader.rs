@@ -88,8 +88,8 @@ impl Sentinel {
         Ok(())
     }
 
-    /// Adds to `peers` any Sentinels that the leading Sentinel has discovered since the initial checks. They may have
-    /// voted in its election, and then need a reset too.
+    /// Adds to `peers` the Sentinels that the leader lists now, but that the initial checks missed. They may have voted
+    /// for the leader, and then need a reset too.
     fn note_new_peers(&mut self) {
         for peer in self.view().iter().flat_map(|view| &view.peers) {
             let node = self.server.node.at(&peer.address());

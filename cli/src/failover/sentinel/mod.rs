@@ -56,8 +56,8 @@ fn promote_while_paused(shard: &mut Shard, sentinel: &mut Sentinel) -> Result<Ad
     // Check that our user may run CLIENT UNPAUSE, or writes would stay paused after the failover. The check really runs
     // the command, because it has no argument that could be made invalid for a harmless probe.
     shard.old.call(("CLIENT", "UNPAUSE"))?;
-    // Suspend replication pings. They would move the old primary's offset past the new primary's, and
-    // `LOCK.QUIET PROOF` could then not show that the new primary has every write.
+    // Suspend replication pings. A ping after the promotion would move the old primary's offset past what the new
+    // primary has received. `LOCK.QUIET PROOF` could then not show that the new primary has every write.
     shard.old.call(("CONFIG", "SET", PING_PERIOD, 3_600))?;
 
     let outcome = pause_and_switch(shard, sentinel);
@@ -113,8 +113,8 @@ fn pause_and_switch(shard: &mut Shard, sentinel: &mut Sentinel) -> Result<Addres
         sentinel.ensure_started(None)?;
         sentinel.successor()
     })?;
-    // Demote the old primary only if Sentinel has not done so yet. After a second REPLICAOF, the old primary could no
-    // longer issue the `LOCK.QUIET PROOF` that lets the new primary grant locks at once.
+    // Demote the old primary only if Sentinel has not done so yet. If a second REPLICAOF named a different address, the
+    // old primary would discard the `LOCK.QUIET PROOF` that lets the new primary grant locks at once.
     if old.info()?.is_primary() {
         old.call(("REPLICAOF", &new.host, new.port))?;
     }

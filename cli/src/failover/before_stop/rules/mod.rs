@@ -23,7 +23,7 @@ pub(super) struct Report {
     pub(super) role: Role,
     /// The value of `min-replicas-to-write`.
     pub(super) needed: usize,
-    /// The number of replicas in the shard, including those that are down.
+    /// The number of known replicas. Includes those that are down, if Sentinel or the cluster still lists them.
     pub(super) known: usize,
     /// The primary's state, or `None` if no primary replied.
     pub(super) primary: Option<Primary>,
@@ -65,7 +65,8 @@ pub(super) struct Replica {
 pub(super) enum Layout {
     Plain,
     Cluster,
-    /// Sentinel monitors the shard. Holds the state of each Sentinel that replied.
+    /// Sentinel monitors the shard, or discovery could not rule that out. Holds the state of each Sentinel that
+    /// replied.
     Sentinels(Vec<Sentinel>),
 }
 
@@ -73,7 +74,8 @@ pub(super) enum Layout {
 pub(super) struct Sentinel {
     pub(super) names_primary: bool,
     pub(super) is_failing_over: bool,
-    /// The number of replicas that this Sentinel does not consider down.
+    /// The number of replicas that this Sentinel lists, excluding those that it has marked as down or that reject its
+    /// `PING`.
     pub(super) replicas_up: usize,
     /// How many of `replicas_up` have recently replied to this Sentinel, and report the replica
     /// role.
@@ -135,9 +137,10 @@ impl Obstacle {
             // These are normal for a moment during a failover, which closes connections and briefly leaves the shard
             // without a primary.
             Self::NoReply | Self::NoPrimary => Duration::from_secs(2),
-            // Wait a few seconds, in which these obstacles can clear. `LongQuiet` ends when a new primary gets the old
-            // primary's `LOCK.QUIET PROOF`, and `FrozenReplica` ends when a stopping replica finishes its final save.
-            // Do not wait longer, because an `Isolated` primary refuses renewals, so leases would expire.
+            // These obstacles can clear within seconds. A `LOCK.QUIET PROOF` can end `LongQuiet`, and a `FrozenReplica`
+            // may just be saving its data before it exits.
+            //
+            // Keep the wait short, because an `Isolated` primary refuses lease renewals.
             Self::LongQuiet | Self::FrozenReplica | Self::NoSentinel | Self::Isolated => {
                 Duration::from_secs(8)
             }
@@ -288,8 +291,7 @@ fn as_replica(report: &Report, own: Replica, rank: usize, progress: &Progress) -
     if report.is_failing_over() {
         return Step::Wait(Obstacle::Failover);
     }
-    // Wait until the server has written its first append-only file. Until then Redis ignores TERM, and would not shut
-    // down.
+    // Redis ignores TERM while it writes its first append-only file, so wait until the file is complete.
     if own.has_unfinished_file {
         return Step::Wait(Obstacle::OwnFile);
     }
