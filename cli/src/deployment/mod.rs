@@ -18,8 +18,8 @@ use std::net::{SocketAddr, ToSocketAddrs};
 /// The prefix of a `LOCK.DOCTOR` line that is a note rather than a problem.
 pub(crate) const NOTE: &str = "Note: ";
 
-/// The prefix of the `LOCK.DOCTOR` note that says that the server would fail to start after `CONFIG REWRITE`. This
-/// matters because a failover outside a cluster normally runs `CONFIG REWRITE`.
+/// The first words of the `LOCK.DOCTOR` note that warns against `CONFIG REWRITE`. The note matters because a
+/// failover outside a cluster normally runs that command.
 pub(crate) const REWRITE_BREAKS_START: &str = "CONFIG REWRITE would keep this server from starting";
 
 /// Whether two addresses are equal, or resolve to a common IP address and port.

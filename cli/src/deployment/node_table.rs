@@ -15,8 +15,8 @@ pub(crate) struct NodeTable {
 
 pub(crate) struct Line {
     pub(crate) id: String,
-    /// The node's address. The host is its announced host name if it has one and we connected by host name too.
-    /// Otherwise it is the IP address.
+    /// The node's address. Uses the announced host name, if there is one and we connected by host name. Otherwise uses
+    /// the IP address.
     address: Option<Address>,
     flags: String,
     /// The id of this node's primary, or `-` if it has none.
@@ -115,8 +115,8 @@ impl NodeTable {
         lines.find(|line| matches(line))
     }
 
-    /// Returns the primary of `node`, or `node` itself if it is not a replica. Only primaries
-    /// accept `CLUSTER SETSLOT`.
+    /// Returns the primary of `node`, or `node` itself if the table lists none. Clients can send `CLUSTER SETSLOT` only
+    /// to primaries.
     fn primary_of<'t>(&'t self, node: &'t Line) -> &'t Line {
         self.find(|line| line.id == node.primary).unwrap_or(node)
     }

@@ -70,8 +70,8 @@ pub(crate) fn denied_to(server: &mut Server, user: &str, probes: &[Probe]) -> Re
     Ok(denied)
 }
 
-/// Builds an error with the `ACL SETUSER` command that allows `denied`. `None` if `denied` is
-/// empty.
+/// Builds an error that tells the operator which `ACL SETUSER` command grants the `denied` commands. Returns `None` if
+/// `denied` is empty.
 pub(crate) fn refusal(server: &Server, user: &str, denied: &[Probe]) -> Option<Failure> {
     let rules: Vec<String> = denied
         .iter()

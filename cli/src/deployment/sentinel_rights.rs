@@ -1,5 +1,5 @@
-//! Checks that a server accepts the commands that Sentinel sends in a failover. Sentinel ignores
-//! error replies, so a rejected command stalls the failover for minutes.
+//! Checks that a server accepts the commands that Sentinel sends in a failover. Sentinel ignores the replies to its
+//! promotion commands, so a rejected one can delay the failover for minutes.
 
 use super::rights::{self, KILL, Probe, REWRITE};
 use super::sentinels::CHANNEL;
@@ -8,7 +8,7 @@ use crate::failure::{Failure, Result};
 use crate::reply::{bytes, error};
 use std::collections::BTreeSet;
 
-/// The commands of the transaction with which Sentinel promotes a replica. If the server refuses one of them, it
+/// The commands that Sentinel sends after `MULTI` to promote a replica. If the ACL denies one of them, the server
 /// discards the whole transaction.
 pub(crate) const PROMOTION: [Probe; 4] = [
     Probe::new("exec", &["EXEC"]),
@@ -17,7 +17,7 @@ pub(crate) const PROMOTION: [Probe; 4] = [
     KILL,
 ];
 
-/// The commands that Sentinel needs in every failover, in addition to [`PROMOTION`].
+/// Further commands that Sentinel uses for monitoring and failover, besides those in [`PROMOTION`].
 pub(crate) const SUPERVISION: [Probe; 4] = [
     Probe::new("multi", &["MULTI"]),
     Probe::new("info", &["INFO"]),

@@ -10,13 +10,13 @@ use redis::{Value, cmd};
 /// monitors.
 pub(crate) const CHANNEL: &str = "__sentinel__:hello";
 
-/// The tolerance for comparing Sentinel's `last-ping-reply` with `last-ok-ping-reply`. Pings are a second apart, so two
-/// values this close refer to the same `PING`, which means that the latest reply was valid.
+/// The tolerance for comparing Sentinel's `last-ping-reply` with `last-ok-ping-reply`. Pings are normally a second
+/// apart, so two values this close are taken to refer to the same reply.
 const SAME_PING_MS: u64 = 300;
 
-/// A Sentinel's link to a server counts as live only if the last valid `PING` reply is newer than this. Sentinel pings
-/// every second. Its `disconnected` flag is not enough, since a link to a replaced host can be dead long before that
-/// flag is set.
+/// A Sentinel's link to a server counts as live only if the last valid `PING` reply is newer than this. Pings are
+/// normally a second apart. The `disconnected` flag is not enough, since a link to a replaced host can be dead long
+/// before Sentinel sets that flag.
 const LIVE_LINK_MS: u64 = 2_000;
 
 pub(crate) fn are_watching(server: &mut Server) -> Result<bool> {
@@ -63,8 +63,8 @@ impl Instance {
         }
     }
 
-    /// Whether the instance's last reply to `PING` was an error, as for a wrong password. This is
-    /// visible long before Sentinel marks the instance as down.
+    /// Whether the instance's latest reply to `PING` appears to have been invalid, such as an authentication error.
+    /// This can reveal a wrong password before Sentinel marks the instance as down.
     fn rejects_ping(&self) -> bool {
         self.number("last-ok-ping-reply") > self.number("last-ping-reply") + SAME_PING_MS
     }
@@ -179,7 +179,7 @@ impl View {
         )
     }
 
-    /// The servers and peers that do not reply to this Sentinel.
+    /// The servers and peers that this Sentinel has marked as down, except those that reject its `PING`.
     pub(crate) fn unreachable(&self) -> impl Iterator<Item = Address> {
         let all = [&self.primary].into_iter().chain(&self.replicas);
         all.chain(&self.peers)

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A server connection that is opened on demand, and reopened after a failure. That is needed because Sentinel closes
-/// all client connections of a server that it reconfigures.
+/// A server connection that is opened on demand, and reopened after it breaks. That is needed because Sentinel
+/// disconnects the clients of a server that it reconfigures.
 pub(crate) struct Server {
     pub(crate) node: Node,
     connection: Option<Connection>,
@@ -91,7 +91,7 @@ impl Info {
     }
 
     /// Whether the module supports `LOCK.QUIET PROOF`, which lets a new primary grant locks right after a planned
-    /// failover. The `INFO` field `lock_quiet_reason` was added at the same time, so its presence shows that.
+    /// failover. Detected by the `INFO` field `lock_quiet_reason`, which was added together with that subcommand.
     pub(crate) fn knows_proofs(&self) -> bool {
         !self.field("lock_quiet_reason").is_empty()
     }

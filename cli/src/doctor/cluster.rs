@@ -5,8 +5,8 @@ use super::member::Member;
 use crate::deployment::discovery::{Electorate, Link};
 use crate::deployment::node_table::{Line, NodeTable};
 
-/// Reports each replica that follows another replica, and returns how a crashed primary would be replaced. The first of
-/// `members` is the primary.
+/// Returns whether the cluster or the operator would replace a crashed primary, which is the first of `members`. Also
+/// reports replicas that follow another replica, and sets each replica's `is_barred`.
 pub(super) fn judge(members: &mut [Member], electorate: &Electorate) -> Replacement {
     let Some((primary, replicas)) = members.split_first_mut() else {
         return Replacement::ByHand;

@@ -3,7 +3,7 @@
 use super::member::Member;
 use crate::text::duration;
 
-/// Reports clock skew between any two members. Returns whether all clocks agree.
+/// Reports each member whose clock is too far from that of an earlier member. Returns `true` if none is reported.
 pub(super) fn clocks(members: &mut [Member]) -> bool {
     let mut earlier = Vec::new();
     let mut agree = true;

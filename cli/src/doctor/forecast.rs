@@ -25,8 +25,8 @@ pub(super) enum Replacement {
     Unknown,
 }
 
-/// Computes this server's quiet time, in which it grants no locks after a restart or promotion. The formula is in
-/// docs/guarantees.md. Returns `None` if a setting is unknown.
+/// Computes the length of this server's quiet time, the pause on grants that can follow a restart or promotion. See
+/// docs/guarantees.md for the formula. Returns `None` if a required setting is unknown.
 fn quiet_ms(member: &Member) -> Option<u64> {
     let max_ttl = member.number(MAX_TTL)?;
     if max_ttl == 0 {

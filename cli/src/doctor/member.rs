@@ -1,4 +1,4 @@
-//! Reads everything that the doctor needs from one server.
+//! One server as the doctor sees it: its `INFO`, clock, settings and `LOCK.DOCTOR` findings.
 
 use super::append_only;
 use super::report::{HEALTHY, NextStart, Report};
@@ -34,10 +34,10 @@ const SETTINGS: [&str; 6] = [
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Found {
-    /// The user's credentials must work on this server, so a rejection is an error. This applies, for example, to the
-    /// nodes of a cluster.
+    /// The user's credentials must work on this server, so a rejected login is an error. This applies, for example, to
+    /// the nodes of a cluster.
     Named,
-    /// The server was discovered and may have other credentials, so a rejection is normally only a warning.
+    /// The server was discovered and may have other credentials, so a rejected login is only a warning.
     Discovered,
 }
 
@@ -51,11 +51,11 @@ pub(super) struct Member {
     pub(super) is_down: bool,
     /// Whether this replica is configured never to be promoted by Sentinel or the cluster.
     pub(super) is_barred: bool,
-    /// The slots whose migration away from this primary is stuck, and which at least one replica does not list as
-    /// migrating.
+    /// The slots that are stuck migrating away from this primary, but that some replica does not list as migrating.
+    /// Promoting that replica could give a lock two holders.
     pub(super) unshared_moves: Vec<u16>,
     settings: Value,
-    /// Whether the server's module supports `LOCK.DOCTOR SETTINGS`.
+    /// Whether `LOCK.DOCTOR SETTINGS` succeeded. Older modules lack that subcommand.
     is_recent: bool,
 }
 
@@ -77,7 +77,8 @@ impl Member {
         }
     }
 
-    /// Examines a discovered server. Skips one that was unreachable, to avoid a second timeout.
+    /// Examines a discovered server. If discovery could not reach it, reports that error instead of waiting for a
+    /// second timeout.
     pub(super) fn examine_known(known: &Known, found: Found) -> Self {
         let mut member = match known.outage() {
             Some(failure) => {
@@ -222,7 +223,8 @@ impl Member {
         self.field("aof_enabled") == "0"
     }
 
-    /// Whether every write is on disk before its reply.
+    /// Whether the server is configured to sync every write to disk before it replies. `None` if a required setting is
+    /// unknown.
     pub(super) fn is_durable(&self) -> Option<bool> {
         Some(
             self.setting("appendonly")? == "yes"
@@ -231,8 +233,8 @@ impl Member {
         )
     }
 
-    /// Reports a problem that tells the operator to apply `settings`. Removes any `LOCK.DOCTOR` advice on the first of
-    /// these settings, because the module gave it without knowing the other servers' values.
+    /// Reports a problem that tells the operator to apply `settings`. Drops `LOCK.DOCTOR` advice that begins by
+    /// changing the first of them, because the module does not know the other servers' values.
     pub(super) fn demand(&mut self, why: &str, settings: &[(&str, u64)]) {
         if let Some((first, _)) = settings.first() {
             let asks = ["CONFIG SET", "Set", "Put"].map(|verb| format!("{verb} {first}"));

@@ -24,8 +24,8 @@ use member::{Found, Member};
 use report::{NextStart, Report};
 use serde_json::json;
 
-/// The line that is printed if `CONFIG REWRITE` is safe on all servers. The script in docs/setup.md looks for this
-/// exact text before it saves the configuration.
+/// The line that tells the operator that `CONFIG REWRITE` is safe. The script in docs/setup.md searches for its first
+/// words before it saves the configuration.
 const WOULD_START: &str = "Every server would start again after CONFIG REWRITE.";
 
 #[derive(Args)]

@@ -12,8 +12,8 @@ use std::collections::BTreeSet;
 const NODES: &str = "quorum.nodes";
 const MAX_TTL: &str = "lock.quorum-max-ttl";
 
-/// Examines all nodes of the coordinator's quorum. Returns them with the consequences of one node's crash, or `None` if
-/// this server does not coordinate a quorum.
+/// Examines all nodes of the coordinator's quorum, and returns them with the consequences of one node's crash. Returns
+/// `None` if no nodes are found, as on a server that is not a coordinator.
 pub(super) fn examine(coordinator: &mut Member) -> Option<(Vec<Member>, Cost)> {
     let listed = list(coordinator);
     if listed.is_empty() {
@@ -30,8 +30,8 @@ pub(super) fn examine(coordinator: &mut Member) -> Option<(Vec<Member>, Cost)> {
     in_parallel(others, |node| check_as_coordinator(node, &listed));
 
     compare::versions(&mut nodes);
-    // Report clock skew, but leave it out of `has_fault`. Quorum nodes expire leases by their monotonic clocks, so skew
-    // cannot give a lock two holders. It affects the order of tokens and waiters.
+    // Report clock skew, but leave it out of `has_fault`. A quorum node also times each lease on its monotonic clock,
+    // so skew cannot give a lock two holders. It can affect the order of tokens and waiters.
     compare::clocks(&mut nodes);
     let why = "This node refuses leases that the other nodes allow.";
     compare::raise(&mut nodes, MAX_TTL, 0, why);
@@ -117,7 +117,7 @@ fn check_speed(coordinator: &mut Member, listed: &[Listed]) {
     }));
 }
 
-/// Warns if this node started recently, and returns the milliseconds until another node may be stopped.
+/// If this node started recently, adds a warning and returns the milliseconds until another node may be stopped.
 ///
 /// The wait is twice `lock.quorum-max-ttl`, plus the same safety margin as in docs/quorum-operations.md. During the
 /// first half, the leases from before the restart expire, whether the node reloaded or forgot them. By the end of the

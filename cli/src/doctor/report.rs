@@ -4,7 +4,7 @@ use crate::connect::Node;
 use serde::Serialize;
 use std::fmt::Display;
 
-/// The reply of `LOCK.DOCTOR` on a healthy server.
+/// The first line of the `LOCK.DOCTOR` reply if the server has no problems. Notes may follow it.
 pub(super) const HEALTHY: &str = "Nothing is wrong with this server for locks.";
 
 /// Whether a server would start again, with its data, after `CONFIG REWRITE`.
@@ -12,7 +12,7 @@ pub(super) const HEALTHY: &str = "Nothing is wrong with this server for locks.";
 pub(super) enum NextStart {
     Works,
     Fails,
-    /// The server's append-only file would not restore all data.
+    /// A restart could lose data, because of a problem with the append-only file.
     LosesData,
     Unknown,
 }
@@ -23,13 +23,13 @@ pub(super) struct Report {
     pub(super) problems: Vec<String>,
     /// Findings that are printed but do not affect the exit status.
     pub(super) warnings: Vec<String>,
-    /// Why the node could not be examined.
+    /// The error that kept the node from being examined. It counts as a problem.
     pub(super) error: Option<String>,
-    /// Whether the checks ran. A node that the user may not examine is not reported as healthy.
+    /// Whether the node was examined, even if some checks were skipped. An unexamined node is not reported as healthy.
     #[serde(skip)]
     pub(super) was_examined: bool,
-    /// Whether the server would restart with its data after `CONFIG REWRITE`. `None` for a Sentinel, and for an
-    /// unreachable replica that may have been removed permanently.
+    /// Whether the server would restart with its data after `CONFIG REWRITE`. `None` leaves this node out of the
+    /// overall verdict on restarts, as for a Sentinel.
     #[serde(skip)]
     pub(super) next_start: Option<NextStart>,
 }
@@ -59,8 +59,7 @@ impl Report {
         message.to_string().trim_start_matches(&name).to_owned()
     }
 
-    /// Merges these findings into `other`, without duplicates. Used when a server was examined
-    /// twice.
+    /// Adds this report's problems and warnings to `other`, without duplicates. Used when a server was examined twice.
     pub(super) fn merge_into(self, other: &mut Self) {
         for (lines, known) in [
             (self.problems, &mut other.problems),

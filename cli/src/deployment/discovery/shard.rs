@@ -1,8 +1,7 @@
 //! Finds the servers of a cluster shard, at the addresses that the cluster announces to clients.
 //!
-//! The addresses in `INFO replication` may be unusable: a certificate may not cover the IP address, or the port may be
-//! mapped. So they are used to learn which server follows which. We connect to such an address only if it cannot be
-//! matched to a server that the cluster lists.
+//! `INFO replication` shows which server follows which, but its addresses are only a fallback for connecting. They may
+//! be unusable: a certificate may not cover the IP address, or the port may be mapped.
 
 use super::{Electorate, Group, Known, Link, Supervisor};
 use crate::connect::cluster::Member;
@@ -49,8 +48,8 @@ pub(super) fn around_entry(entry: &Node, members: &[Member]) -> Result<Group> {
             other.node
         )));
     }
-    // Prefer the user's address, which is known to work. A host may be unable to reach its own
-    // announced address.
+    // If `entry` is the primary, prefer the user's address, which is known to work. A host may be unable to reach its
+    // own announced address.
     if let Some(primary) = group.servers.first_mut().filter(|first| first.is_entry) {
         primary.node = entry.clone();
     }

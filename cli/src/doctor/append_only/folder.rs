@@ -27,8 +27,8 @@ fn unchecked(cause: impl Display) -> Vec<Risk> {
     vec![Risk::Possible(format!("Cannot {CHECK_FOLDER}: {cause}."))]
 }
 
-/// Checks that the server's open append-only file has not been deleted, and that no other server writes to it. Reads
-/// only `/proc`, and so needs no ACL rights.
+/// Checks that the server's open append-only file has not been deleted, and that no other server writes to it. This
+/// uses `/proc` and sends no commands, so it needs no ACL rights.
 pub(super) fn check_in_use(node: &Node, info: &Info) -> Result<Vec<Risk>> {
     let process = Process::of(node, info).ok_or_else(|| Failure::failed(NEEDS_ROOT))?;
     let own = process

@@ -21,7 +21,7 @@ pub(super) struct OpenFile {
     pub(super) is_deleted: bool,
 }
 
-/// Whether the server's address belongs to this host, which is tested by binding a socket to it.
+/// Whether the server's address belongs to this host: it is a Unix socket, or we can bind a socket to its IP address.
 pub(super) fn is_local(node: &Node) -> bool {
     node.address()
         .is_none_or(|address| UdpSocket::bind((address.host.as_str(), 0)).is_ok())
@@ -39,8 +39,8 @@ impl Process {
         (is_server && is_local(node) && process.folder().is_some()).then_some(process)
     }
 
-    /// Whether this process runs `executable`, going by its title or its memory maps. Either match
-    /// is enough, since the title can be customised and the executable can have been replaced.
+    /// Whether this process appears to run `executable`: its title or its memory maps mention the file name. Either
+    /// match is enough, since the title may be customised and the executable may have been replaced.
     fn runs(&self, executable: &Path) -> bool {
         let mentions = |entry, path: &Path| {
             let name = path.file_name().and_then(OsStr::to_str);
@@ -70,8 +70,8 @@ impl Process {
         Some(String::from_utf8_lossy(&fs::read(path).ok()?).into_owned())
     }
 
-    /// Identifies the server's `dir` by device and inode. The path would not do, since the same path means different
-    /// directories in different containers.
+    /// Identifies the server's `dir` by device and inode, since the same path can name different directories in
+    /// different containers.
     fn folder(&self) -> Option<(u64, u64)> {
         let metadata = fs::metadata(self.path("cwd")).ok()?;
         Some((metadata.dev(), metadata.ino()))

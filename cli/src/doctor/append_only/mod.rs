@@ -27,10 +27,11 @@ enum Risk {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Occasion {
-    /// A normal `doctor` run on a server with the AOF enabled. A risk that cannot be confirmed is only a warning, so
+    /// A normal `doctor` run on a server with the AOF enabled. Some unconfirmed risks are downgraded to warnings, so
     /// that a healthy deployment passes.
     Routine,
-    /// A `doctor --before-aof` run: the operator is about to enable the AOF, and then to add ACL users.
+    /// A `doctor --before-aof` run, during set-up. The check is stricter, since the operator is about to enable the AOF
+    /// and may add ACL users afterwards.
     SetUp,
 }
 

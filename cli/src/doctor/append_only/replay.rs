@@ -1,7 +1,7 @@
 //! Checks that a server can replay its append-only file when it starts.
 //!
-//! A renamed command in the file aborts the start. Most versions also replay transactions with the
-//! default user's rights, and skip the commands that this user may not run (redis/redis#14541,
+//! The start fails if the file contains a command name that `rename-command` has removed. Most versions also replay
+//! transactions with the default user's rights, and skip the commands that this user may not run (redis/redis#14541,
 //! valkey-io/valkey#3983).
 
 use super::host::Process;
@@ -35,8 +35,8 @@ const ORDINARY: &str = "APPEND _ v, INCR _, INCRBY _ 1, DECR _, DECRBY _ 1, MSET
 const RARE: &str = "FLUSHALL, FLUSHDB, SWAPDB 0 0, RESTORE _ 0 v, SORT _ STORE _, MOVE _ 0, COPY _ _, RENAME _ _, \
     RENAMENX _ _, FUNCTION LOAD code";
 
-/// Commands that can make several writes at once. The server then wraps those writes in `MULTI` and `EXEC` in the
-/// append-only file.
+/// Commands whose use suggests that the append-only file contains transactions. If one of them makes several writes,
+/// the server wraps those in `MULTI` and `EXEC`.
 const TRANSACTIONS: [&str; 4] = ["EXEC", "EVAL", "EVALSHA", "FCALL"];
 
 const EFFECT: &str = "When it loads its append-only file, the server skips what that user may not run, and so \
@@ -78,8 +78,8 @@ pub(super) fn check(server: &mut Server, info: &Info, occasion: Occasion) -> Res
     Ok(risks)
 }
 
-/// Whether this server version replays transactions with the default user's rights. `None` for a
-/// Valkey newer than those tested. The runbook tests compare this with real restarts.
+/// Whether this server version replays transactions with the default user's rights. Returns `None` for Valkey after
+/// 9.1.0, which may have the fix. The runbook tests compare the doctor's verdict with real restarts.
 fn replays_as_default_user(info: &Info) -> Option<bool> {
     let version = |field| -> Vec<u32> {
         let parts = info.field(field).split('.');
@@ -107,8 +107,8 @@ fn check_rights(server: &mut Server, info: &Info, occasion: Occasion) -> Result<
             "This server's ACL restricts {command} for the default user. {EFFECT} {}",
             remedy(server)
         );
-        // In a routine check, only warn if just keys are restricted and `default` is the only user. Clients then have
-        // the same restriction as the replay, so they cannot write a key that it would skip.
+        // A restriction on keys alone is harmless while `default` is the only user: clients cannot write a key that the
+        // replay would skip. So a routine check only warns about it.
         let is_harmless =
             occasion == Occasion::Routine && !common.lacks_command && has_one_user(server);
         return Ok(Some(if is_harmless {

@@ -5,8 +5,8 @@ use super::host::Process;
 
 const QUOTES: [char; 2] = ['"', '\''];
 
-/// Returns the configuration or ACL file that keeps the default user from running `SET` on every
-/// key, if there is one. Only direct includes without wildcards are read.
+/// Looks for a configuration or ACL file in which the default user lacks `SET` on some or all keys, and returns its
+/// path. Nested includes and includes with wildcards are not read.
 pub(super) fn restricting_file(server: &Process, config_file: &str) -> Option<String> {
     let read = |file: &str| server.read_file(file).unwrap_or_default();
     let paths = |file: &str, directive: &str| -> Vec<String> {
