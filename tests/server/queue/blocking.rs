@@ -424,6 +424,38 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
+    fn a_duplicate_behind_another_request_of_its_owner_adds_no_hold(flavour) {
+        let server = Server::start(flavour);
+        for (ids, holds) in [("aba", 2), ("cdcd", 2), ("efgf", 3)] {
+            server.call("LOCK.ACQUIRE k a 600000");
+            let wait = |id| waiter(&server, format!("LOCK.RACQUIRE k b 600000 BLOCK 0 REQID {id}"));
+            let clients: Vec<Raw> = ids.chars().map(wait).collect();
+            assert_eq!(server.call("LOCK.RELEASE k a"), 1);
+            for mut client in clients {
+                assert_eq!(client.read(), *server.call("LOCK.INFO k").field("token"));
+            }
+            assert_held(&server, "k", "b", holds);
+            assert_eq!(server.call("DEL k"), 1);
+        }
+    }
+
+    fn requests_with_one_id_for_different_locks_are_not_duplicates(flavour) {
+        let server = Server::start(flavour);
+        server.call("LOCK.MACQUIRE 2 x {x}y a 600000");
+        let requests = [
+            "LOCK.MACQUIRE 2 x {x}y b 600000 BLOCK 0",
+            "LOCK.RACQUIRE x b 600000 BLOCK 0 REQID 1",
+            "LOCK.RACQUIRE {x}y b 600000 BLOCK 0 REQID 1",
+        ];
+        let clients = requests.map(|request| waiter(&server, request));
+        server.call("LOCK.MRELEASE 2 x {x}y a");
+        for mut client in clients {
+            assert!(client.read().as_int() > 0);
+        }
+        assert_held(&server, "x", "b", 2);
+        assert_held(&server, "{x}y", "b", 2);
+    }
+
     /// Two blocked requests with the same owner and `REQID` get the same token and share one hold (redisson#7367).
     fn a_request_that_waits_twice_has_one_hold(flavour) {
         let server = Server::start(flavour);

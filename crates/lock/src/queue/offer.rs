@@ -186,7 +186,7 @@ impl<C: Client> WaitTable<C> {
                 // The lock has no other waiters.
                 continue;
             }
-            self.grant_same_owner(passed, &mut granted, now, max_ttl, fence);
+            self.grant_same_owner(passed, token, &mut granted, now, max_ttl, fence);
             if self.queue(passed.name.as_lock()).is_some() {
                 let holder = match passed.write {
                     Write::Record(_) => Holder::One(owner.clone(), Some(token)),
@@ -208,6 +208,7 @@ impl<C: Client> WaitTable<C> {
     fn grant_same_owner(
         &mut self,
         passed: &mut Passed,
+        token: Token,
         granted: &mut SmallVec<[Granted<C>; 1]>,
         now: Now,
         max_ttl: MaxTtl,
@@ -221,17 +222,19 @@ impl<C: Client> WaitTable<C> {
             let Some(entry) = self.waiters.get(&ticket) else {
                 continue;
             };
-            let asked = entry.waiter.granted(monotonic, max_ttl);
+            let mut asked = entry.waiter.granted(monotonic, max_ttl);
             if entry.locks.len() > 1 || !max_ttl.allows(entry.waiter.ttl) {
                 continue;
             }
-            let repeated = granted
-                .iter()
-                .rev()
-                .find(|other| {
-                    asked.request.is_some() && other.waiter.as_acquire().request == asked.request
-                })
-                .map_or(0, |other| other.hold);
+            // The lock's record keeps only the latest request id, and the replay cache does not have these grants yet.
+            // So look for the original of a duplicate in `granted`.
+            let original = granted.iter().find(|other| {
+                asked.request.is_some()
+                    && other.waiter.as_acquire().request == asked.request
+                    && other.locks == entry.locks
+            });
+            asked.granted = original.map(|_| token);
+            let repeated = original.map_or(0, |original| original.hold);
             let next = granted
                 .iter()
                 .map(|other| other.hold + 1)
@@ -245,7 +248,7 @@ impl<C: Client> WaitTable<C> {
                             *put = more;
                             next
                         }
-                        // A duplicate shares the hold of the last granted request with the same id.
+                        // A duplicate shares the hold of its original.
                         Acquired::Repeated(_, lease) => {
                             put.deadline = lease.or(put.deadline);
                             repeated
