@@ -16,9 +16,9 @@ const REMEMBERED: usize = 10_000;
 #[derive(Default)]
 pub(crate) struct Losses {
     pub(crate) count: u64,
-    /// The requests in progress whose clients believe that they hold the lock.
+    /// The requests in progress that will count as a lost lease if they find their lock gone.
     of_holders: HashSet<Number>,
-    /// Hashes of recently released grants, in two generations, the newer first.
+    /// Hashes of the grants that clients recently asked to release, in two generations, the newer first.
     released: [HashSet<u64>; 2],
     hasher: RandomState,
 }

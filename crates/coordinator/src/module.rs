@@ -65,8 +65,8 @@ impl Module for Clients {
                 false
             }
             Event::Cron => {
-                // Check for changed settings here too, because `SettingsChanged` does not fire for those from the
-                // configuration file or those set under a deprecated name.
+                // Check for changed settings here too. `SettingsChanged` does not fire for the configuration file.
+                // Also, the lock module may forward a deprecated setting after this module has handled that event.
                 self.apply_settings(ctx);
                 self.watch(ctx);
                 false

@@ -38,7 +38,7 @@ impl Network {
         })
     }
 
-    /// Whether no request or lookup is in progress, so that the network can be dropped.
+    /// Whether no client request, round or DNS lookup is in progress, so that the network can be dropped.
     pub(super) fn is_idle(&self) -> bool {
         self.coordinator.is_idle() && !self.has_threads()
     }

@@ -82,11 +82,11 @@ pub(super) struct Open<T> {
     written: usize,
     /// The commands whose replies are outstanding, oldest first.
     pub(super) expected: VecDeque<Expected<T>>,
-    /// The number of overdue entries in `expected`. They are at the front, since all requests have the same timeout.
+    /// The number of `Expected::Late` entries, all of which are at the front of `expected`.
     late: usize,
     /// The number of entries in `expected` up to and including the last `VOTE`.
     through_last_vote: usize,
-    /// Whether the socket has been read empty since the last readiness event.
+    /// Whether a short read has shown the socket to be empty in the current call of `Link::ready`.
     is_drained: bool,
     /// How many more bytes may be read in the current call of `Link::ready`.
     left: usize,
@@ -171,7 +171,7 @@ impl<T: Copy> Open<T> {
         self.socket.watch(writes)
     }
 
-    /// Resets the read budget after a readiness event.
+    /// Allows reading again, with a new budget of `READ_AT_ONCE` bytes.
     pub(super) fn is_readable(&mut self) {
         self.is_drained = false;
         self.left = READ_AT_ONCE;
@@ -203,7 +203,7 @@ impl<T: Copy> Open<T> {
         }
     }
 
-    /// Removes and returns the oldest outstanding command. Call it for each reply that is read.
+    /// Removes and returns the oldest entry of `expected`. Call it when that command's reply has been read.
     pub(super) fn next_expected(&mut self) -> Option<Expected<T>> {
         let expected = self.expected.pop_front();
         self.through_last_vote = self.through_last_vote.saturating_sub(1);
@@ -236,7 +236,7 @@ impl<T: Copy> Open<T> {
         self.through_last_vote > 0
     }
 
-    /// Whether the node has been silent for so long that the connection is of no use.
+    /// Whether the oldest outstanding reply is so late that the connection should be closed.
     pub(super) fn is_stalled(&self, now: MonotonicMicros) -> bool {
         match self.expected.front() {
             Some(Expected::Login(due)) => hard_deadline(*due) <= now,
@@ -245,8 +245,8 @@ impl<T: Copy> Open<T> {
         }
     }
 
-    /// When the link next needs a timer: at the deadline of the next reply, or at once (time zero) if the read budget
-    /// ran out and data may be left. The deadline of the login gets no timer.
+    /// When the link next needs a timer. That is at once (time zero) if the read budget ran out, since data may be
+    /// left. Otherwise it is when the next reply becomes overdue. The deadline of the login gets no timer.
     pub(super) fn next_wakeup(&self) -> Option<MonotonicMicros> {
         if self.left == 0 {
             return Some(MonotonicMicros(0));
@@ -280,8 +280,8 @@ impl Read for Source<'_> {
         let error = match read {
             Ok(0) => ErrorKind::UnexpectedEof.into(),
             Ok(count) => {
-                // A short read from an unbuffered transport means that the socket is empty. Record that, so that no
-                // further read is tried until the next readiness event.
+                // A short read from an unbuffered transport means that the socket is empty. Record that, to save a
+                // system call that would only return `WouldBlock`.
                 *self.is_drained = count < len && self.transport.is_unbuffered();
                 *self.left -= count;
                 return Ok(count);

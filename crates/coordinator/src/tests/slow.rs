@@ -22,7 +22,7 @@ enum Node {
     Yes(u64),
     /// Agrees after this delay, but with a lower token than the others.
     Behind(u64),
-    /// Refuses after this delay, because another owner holds the lock.
+    /// Refuses votes, renewals and releases after this delay. Its `LOCK.INFO` reports the lock as free.
     No(u64),
     /// Has a slow disk: agrees after this delay, but replies at once to `STATUS`, which writes nothing.
     Disk(u64),
@@ -433,8 +433,8 @@ fn whatever_the_nodes_do_a_round_takes_two_seconds_at_most_and_leaves_nothing() 
 /// Node 0 is slow and grants the lock, node 1 is slow and refuses it, and node 2 is down. A majority replies, so a
 /// waiter must time out with nil rather than `NOQUORUM`.
 ///
-/// The waiter's retries send node 0 an `UNVOTE` right behind each `VOTE`. If the timeout of that `UNVOTE` were mistaken
-/// for a failed vote, only one valid reply would be left, and the result would be `NOQUORUM`.
+/// The waiter's periodic retries send node 0 an `UNVOTE` right behind the `VOTE`. If the timeout of that `UNVOTE` were
+/// mistaken for a failed vote, only one valid reply would be left, and the round would end with `NOQUORUM`.
 #[test]
 fn a_wait_for_a_lock_that_is_free_on_one_slow_node_ends_with_nil() {
     for block in (400..1_500).step_by(50) {

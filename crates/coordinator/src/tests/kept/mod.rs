@@ -26,8 +26,8 @@ fn seeds() -> u64 {
     std::env::var(MORE_SEEDS).map_or(SEEDS, |seeds| seeds.parse().expect("a number"))
 }
 
-/// Restarts each node in turn, and fails if a holder loses its lock. Locks change hands while a node is down, so it
-/// comes back with stale holds and lacks the new ones.
+/// Restarts each node in turn, and fails if a holder loses its lock. Clients acquire locks while a node is down, so the
+/// node comes back without those holds, and renewals have to copy them there.
 fn rolling_restart(seed: u64, copies_shares: bool) -> Verdict {
     let mut random = fastrand::Rng::with_seed(seed);
     let nodes = if seed.is_multiple_of(4) { 5 } else { 3 };

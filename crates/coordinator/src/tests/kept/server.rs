@@ -35,7 +35,7 @@ pub(super) struct Server {
     pub(super) sync: u64,
     /// The network delay before a command reaches this server, in milliseconds.
     pub(super) distance: u64,
-    /// Injects a bug: if only other readers hold the lock, a renewal gets "not yours" instead of "missing", so the
+    /// Injects a bug: if only other readers hold the lock, a renewal gets `NotYours` instead of `NoLock`, so the
     /// coordinator does not restore the share.
     pub(super) hides_missing_shares: bool,
     pub(super) is_down: bool,

@@ -185,8 +185,8 @@ impl World {
         self.disconnect(node);
     }
 
-    /// Resumes a frozen node whose connections were closed meanwhile. It still executes the first `count` commands that
-    /// were buffered on each connection, but the replies are lost.
+    /// Resumes a frozen node whose connections were closed meanwhile. It still executes up to `count` buffered commands
+    /// from each connection, but the replies are lost.
     pub(super) fn thaw_after_disconnect(&mut self, node: usize, count: usize) {
         let now = self.clocks();
         let server = &mut self.servers[node];
