@@ -1,6 +1,6 @@
 //! The `quorum` server module: a coordinator that acquires locks on a majority of independent nodes for its clients.
 //!
-//! A request takes this path, all on the server's main thread:
+//! An acquire, renewal or release takes this path, all on the server's main thread:
 //!
 //! * `commands/` parses it into a `Job`.
 //! * `Clients`, the module's state, blocks the client and passes the job to the `Network` for the current settings.

@@ -134,9 +134,9 @@ impl Coordinator {
         Some(messages.remove(index).1)
     }
 
-    /// Sends a message that timed out unsent while its connection was being set up. A round's message is sent only if
-    /// the round is undecided and its client still waits. Otherwise a `VOTE` could arrive after its `UNVOTE`, or a
-    /// release without a token could end the owner's next hold.
+    /// Sends a message that became overdue while its link was still connecting. A round's message is sent only if the
+    /// round is undecided and its client still waits. Without that check, a `VOTE` could arrive after its `UNVOTE`, or
+    /// a release without a token could end the owner's next hold.
     fn send_again(&mut self, tag: Tag, sent: Sent, now: MonotonicMicros) {
         let Purpose::Round(message) = tag.purpose else {
             return self.send_survey(tag);
@@ -163,7 +163,7 @@ fn may_await(tag: Tag) -> bool {
     }
 }
 
-/// Whether replies to this message count towards a round's majority.
+/// Whether a reply to this kind of message can count towards a round's majority.
 fn is_vote(message: Message) -> bool {
     !matches!(message, Message::Unvote { .. } | Message::Relock { .. })
 }

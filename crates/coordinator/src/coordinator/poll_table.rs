@@ -6,15 +6,16 @@ use quorum::round::NodeSet;
 use std::collections::{HashSet, VecDeque};
 
 /// The maximum number of polls (periodic retries of waiters) in flight to a slow node. The limit keeps polls from
-/// delaying renewals on the same connection. With the client packages' owner names, this many polls fit into the 16 KB
+/// delaying renewals on the same connection. With keys and owners of typical length, this many polls fit into the 16 KB
 /// that a server reads from a socket at once.
 const AT_ONCE: usize = 32;
 
 /// The polls that are in flight to slow nodes, or postponed.
 pub(super) struct Polls {
-    /// For each node, the unanswered polls that were sent while the node counted as slow.
+    /// For each node, the unanswered polls that were sent while it was slow or not replying (`Health::late`).
     pub(super) unanswered: Vec<HashSet<RoundId>>,
-    /// The requests whose polls are postponed, each with its last round. The first has waited longest.
+    /// The postponed polls, oldest first. Each entry names a request and its latest round at the time, so that
+    /// `resume_polls` can skip requests that have moved on.
     pub(super) postponed: VecDeque<(Number, RoundId)>,
 }
 
@@ -26,7 +27,8 @@ impl Polls {
         }
     }
 
-    /// The number of full batches of `AT_ONCE` postponed polls. Each batch takes one round trip to a slow node.
+    /// The number of full batches of `AT_ONCE` postponed polls. It estimates how many round trips to a slow node are
+    /// needed to send them all.
     pub(super) fn backlog(&self) -> u64 {
         (self.postponed.len() / AT_ONCE) as u64
     }

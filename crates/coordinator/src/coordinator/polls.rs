@@ -3,9 +3,9 @@
 //! Polls keep the waiter in the nodes' queues and make up for lost notifications. Without restrictions, they could make
 //! the current holder lose its lock in two ways:
 //!
-//! * They delay renewals, which use the same connection, because a node reads only 16 KB per connection between two
-//!   fsyncs. So a slow node gets only [a few](super::poll_table) polls at a time. Further polls skip that node, or are
-//!   postponed if a majority needs it.
+//! * They delay renewals, which use the same connection: with `appendfsync always`, a node reads about 16 KB per
+//!   connection between two fsyncs. So a slow node gets only [a few](super::poll_table) polls at a time. Further polls
+//!   skip that node, or are postponed if a majority needs it.
 //! * Their votes occupy a node that lacks the holder's lock, which keeps renewals from copying the lock there. So a
 //!   poll that expects the lock to be free on only a minority withdraws its votes there at once.
 

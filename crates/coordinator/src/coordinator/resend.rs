@@ -1,9 +1,9 @@
 //! Resends the `UNVOTE`s that a node missed while it was down, frozen or cut off.
 //!
-//! Otherwise the node would keep released holds until their leases expire, and nobody could acquire those locks if a
-//! second node failed. An `UNVOTE` names a finished attempt, so it is safe however late it arrives. An `END` (release)
-//! with a token is safe to resend too, since later grants have higher tokens. An `END` without a token could end its
-//! owner's next hold, and is never resent.
+//! Otherwise the node would keep released holds until their leases expire, and could not vote for the next owners of
+//! those locks. An `UNVOTE` names a finished attempt, so it is safe however late it arrives. An `END` (release) with a
+//! token is safe to resend too, since later grants have higher tokens. An `END` without a token could end its owner's
+//! next hold, and is never resent.
 
 use super::backlog::{Backlog, Cleanup};
 use super::{Coordinator, LogLine, Purpose, RoundId, Running, Tag, Task};
@@ -16,7 +16,7 @@ use std::rc::Rc;
 /// Whether a [`Cleanup`] message (`UNVOTE` or `END`) has reached its node, according to the link's report.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Delivery {
-    /// The node executed the message, or rejected it with an error that a retry would get too.
+    /// The node executed the message, or rejected it with an error that a retry would probably get too.
     Done,
     /// The reply is overdue but may still arrive. The link will report on the message again.
     Overdue,
@@ -51,8 +51,8 @@ impl Coordinator {
         }
     }
 
-    /// Queues a finished release (`END`) for resending, if it has a token and fewer than a majority of the nodes missed
-    /// it. Does nothing if a majority confirmed the release, because the other nodes then get an `UNVOTE` instead.
+    /// Queues a release (`END`) that has a token for resending to the minority of nodes that missed it. This is not
+    /// needed if a majority confirmed the release, because the round then sends `UNVOTE` to the other nodes.
     ///
     /// A release can lack that confirmation if the lock was on a bare majority and one of those nodes is down, or if
     /// the client repeats the release after its coordinator crashed.
@@ -141,7 +141,7 @@ impl Coordinator {
         {
             if delivery == Delivery::Lost {
                 // Queue the message again, but do not send it now, so that a failing node is not retried in a loop.
-                // Resending resumes after the node's next successful `STATUS`.
+                // Resending resumes when the node answers a `STATUS` or another resent message.
                 backlog.push(cleanup);
             } else {
                 self.resend(tag.node);

@@ -14,8 +14,8 @@ use std::time::Duration;
 /// the request suggests a tie with another request, which is worth a retry.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// The longest pause between a waiter's periodic retries (polls), unless the nodes are slow or the configured retry
-/// delay is longer. It limits the delay that a lost notification causes.
+/// The usual limit on the pause between a waiter's periodic retries (polls). It bounds the delay that a lost
+/// notification causes. Slow nodes or the retry settings can make the pause longer.
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Coordinator {
@@ -89,8 +89,8 @@ impl Coordinator {
             if has_turn || self.is_retired {
                 self.wake(number, now);
             } else if !pending.turn.is_held_everywhere() {
-                // Retry soon. The lock is free on some node, and that node drops the waiter from its queue unless it
-                // retries within `keep_ms`.
+                // Retry soon. The lock is free on some node, and that node may drop the waiter from its queue unless
+                // the waiter retries within `keep_ms`.
                 let delay = self.delay();
                 self.pause(number, delay, now);
             }

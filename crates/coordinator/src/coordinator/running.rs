@@ -10,7 +10,7 @@ use quorum::reply_timeout::ReplyTimeout;
 use quorum::round::{Message, NodeReply, NodeSet, Nodes, Outcome, Request, Round, Stake, Step};
 use std::rc::Rc;
 
-/// The reason reported for a node whose reply was malformed, or did not arrive before the ttl ran out.
+/// The reason reported for a failed node if no error was recorded for it, as after a malformed reply.
 const NO_REASON: &str = "sent no valid reply in time";
 
 /// Identifies a round or a survey (a `LOCK.QINFO` in progress). A coordinator never reuses an id.
@@ -93,9 +93,9 @@ impl Running {
 
     /// Returns how much the round's outstanding replies matter, which determines how long they are awaited.
     ///
-    /// Replies can matter even after the round is decided. A renewal has to learn which nodes lack the lock, in order
-    /// to restore it there. A waiter has to know those nodes too, so that its retries can withdraw their votes there at
-    /// once. Otherwise those votes would keep the holder from restoring its lock.
+    /// Replies can matter even after the round is decided, because they show which nodes lack the holder's lock. A
+    /// renewal restores the lock on those nodes. A waiter withdraws its later votes on them, so that it does not block
+    /// that repair.
     pub(super) fn stake(&self) -> Stake {
         let task = self.job.task;
         if self.outcome.is_some() && (matches!(task, Task::Renew { .. }) || task.is_blocking()) {

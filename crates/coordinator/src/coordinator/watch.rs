@@ -13,7 +13,7 @@ use std::rc::Rc;
 /// The interval between probes of a node, in microseconds.
 const PROBE_INTERVAL: u64 = 1_000_000;
 
-/// A warning is logged if this server's clock differs from the nodes' clocks by more than this many microseconds.
+/// A warning is logged if this server's clock has to be corrected by more than this many microseconds.
 const WRONG_CLOCK: u128 = 1_000_000;
 
 /// When to probe a node next.
@@ -104,8 +104,8 @@ impl Coordinator {
         }
     }
 
-    /// Records a node's status and clock, and logs any change. Unless `status` is a failure, also resends the releases
-    /// that the node missed.
+    /// Records a node's status and clock, and logs new faults and recoveries. Unless `status` is a failure, also
+    /// resends the releases that the node missed.
     fn note_status(&mut self, node: usize, status: Status, now: MonotonicMicros) {
         // An older release replies to `STATUS` with an error, which still shows that the node is alive.
         if status == Status::Reachable

@@ -1,5 +1,5 @@
-//! Establishes a connection: DNS lookup, TCP connect, then TLS handshake and login. Each step has its own timeout,
-//! because together they can take several round trips, while the node timeout is meant to cover one.
+//! Establishes a connection in three steps: DNS lookup, TCP connect, and login (including any TLS handshake). Each step
+//! has its own timeout, because together they take several round trips, while the node timeout is meant to cover one.
 //!
 //! A connection is closed when its host name no longer resolves to the connected address, but to another one. Otherwise
 //! coordinators that connected at different times would treat different servers as the same node.

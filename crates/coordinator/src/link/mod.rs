@@ -35,7 +35,7 @@ use std::os::fd::RawFd;
 use std::rc::Rc;
 
 /// The minimum and maximum reconnect backoff, in microseconds. The first reconnect is immediate, and further failures
-/// double the backoff. A reply to a request resets it, and so does a timeout while connecting.
+/// double the backoff. It is reset when a request gets a reply, or when a TCP connect or login times out.
 const RETRY_AFTER: (u64, u64) = (50_000, 1_000_000);
 
 const TIMED_OUT: &str = "timed out";
@@ -68,8 +68,8 @@ impl Sent {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Report {
     Final(Sent),
-    /// The node timeout has passed for this request, or for an earlier one that waits for the same connection attempt.
-    /// Carries the result to assume if the sender stops waiting.
+    /// The request has timed out, or is stuck behind a slow connection attempt. Carries the result to assume if the
+    /// sender stops waiting.
     Overdue(Sent),
     /// The result of an overdue request, and its approximate latency in microseconds.
     Late(Sent, u64),
@@ -154,7 +154,7 @@ impl<T: Copy> Link<T> {
         }
     }
 
-    /// Whether no DNS lookup thread is running, so that dropping the link does not block.
+    /// Whether no DNS lookup is pending. Dropping the link during a lookup would block until the lookup's thread ends.
     pub(super) fn can_be_dropped(&self) -> bool {
         !matches!(self.state, State::Resolving(..)) && self.name_check.is_none()
     }
