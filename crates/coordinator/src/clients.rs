@@ -27,7 +27,7 @@ pub(crate) struct Clients {
     pub(crate) settings: Settings,
     /// The coordinator and connections for the current settings. `None` if no nodes are configured.
     network: Option<Network>,
-    /// The coordinators and connections from before settings changes, kept until their rounds have finished.
+    /// The coordinators and connections for earlier settings, kept until they are idle.
     former: Vec<Network>,
     blocked: HashMap<Number, Blocked<Clients>>,
     /// Counts and limits the clients that wait with `BLOCK`.
@@ -56,7 +56,7 @@ impl Message {
     }
 }
 
-/// Request counters by outcome, for `INFO`.
+/// Counters for `INFO`.
 #[derive(Default)]
 pub(crate) struct Stats {
     pub(crate) grants: u64,
@@ -66,7 +66,8 @@ pub(crate) struct Stats {
     pub(crate) stale: u64,
     pub(crate) unavailable: u64,
     pub(crate) queue_full: u64,
-    /// The number of node votes that arrived after the node timeout.
+    /// The number of replies to `VOTE`, `SETTLE`, `EXTEND` or `END` that arrived after the node timeout. Error replies
+    /// are not counted.
     pub(crate) slow_votes: u64,
 }
 
@@ -235,7 +236,7 @@ impl Clients {
         self.waiters.max_blocked = max - max / 10;
     }
 
-    /// Whether a DNS lookup thread is running.
+    /// Whether a DNS lookup thread may still be running.
     pub(crate) fn has_threads(&self) -> bool {
         let mut networks = self.network.iter().chain(&self.former);
         networks.any(Network::has_threads)
@@ -337,7 +338,7 @@ impl Clients {
         }
     }
 
-    /// Cleans up after a blocked client that has disconnected.
+    /// Cleans up after a blocked client that has disconnected, or was unblocked by `CLIENT UNBLOCK`.
     pub(crate) fn client_gone(&mut self, handle: Handle) {
         let Some(number) = self.numbers.remove(&handle) else {
             return;
@@ -350,7 +351,7 @@ impl Clients {
         }
     }
 
-    /// Tells the coordinators that a request's client has disconnected, so that any grant is released. Writes to the
+    /// Tells the coordinators that a request's client stopped waiting, so that any grant is released. Writes to the
     /// nodes at once, because [`flush`](Self::flush) may already have run in this iteration of the event loop.
     fn release(&mut self, number: Number) {
         let now = now();

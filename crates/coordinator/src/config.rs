@@ -39,7 +39,8 @@ pub(crate) const SETTINGS: &[Setting<Clients>] = &[
         &mut clients.settings.nodes
     }),
     Setting::text(c"user", |clients| &mut clients.settings.user),
-    // `CONFIG GET` returns the real password, as for `requirepass`, because `CONFIG REWRITE` saves that same value.
+    // `CONFIG GET` returns the real password, as it does for `requirepass`. The value cannot be masked, because
+    // `CONFIG REWRITE` uses the same getter and would save the mask.
     Setting::secret(c"password", |clients| &mut clients.settings.password),
     Setting::text(c"tls-ca-cert-file", |clients| &mut clients.settings.tls_ca),
     Setting::text(c"tls-cert-file", |clients| &mut clients.settings.tls_cert),

@@ -68,14 +68,14 @@ impl Tie {
         }
     }
 
-    /// Whether the request may be in the queue of `node`. A `VOTE` in the first round does not join the queue, so this
-    /// is false if the node refused that vote and the request was never retried.
+    /// Whether the request may be in the queue of `node`. A node that refuses the first round's `VOTE` does not queue
+    /// the request until it retries.
     pub fn may_have_place(&self, node: usize) -> bool {
         self.is_repeated() || !self.refused.contains(node)
     }
 
-    /// Returns the nodes that the round should stop waiting for. Once a majority has voted, but too few in favour, the
-    /// missing replies are not worth waiting for if they are all from nodes in `down`.
+    /// Returns the nodes that the round should stop waiting for. If a majority has voted, but too few in favour, and
+    /// all the remaining nodes are in `down`, the round need not wait for them.
     ///
     /// From round number `ROUNDS` on, returns the empty set. The request is then about to give up, so it waits in case
     /// a node in `down` has recovered.

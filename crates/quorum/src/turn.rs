@@ -5,14 +5,14 @@
 
 use crate::round::{NodeReply, NodeSet, Nodes};
 
-/// The nodes on which the lock is free for one waiter.
+/// Tracks the nodes that have reported the lock as free for one waiter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Turn {
     pub(super) free: NodeSet,
-    /// Whether a node has notified the waiter since the latest round began, or `withdrawn` was called. An immediate
-    /// retry requires this, because it would otherwise probably fail again.
+    /// Whether `notified` or `withdrawn` was called since the latest round began. If not, an immediate retry would
+    /// probably fail again.
     pub(super) is_notified: bool,
-    /// Whether any node has ever voted for this request.
+    /// Whether `replied` has recorded a grant, in this round or an earlier one.
     had_vote: bool,
 }
 

@@ -31,14 +31,14 @@ pub(super) struct Cleanup {
     pub(super) granted: Token,
 }
 
-/// The `UNVOTE` and `END` messages that one node has not acknowledged.
+/// The `UNVOTE` and `END` messages that are kept for resending, because one node may have missed them.
 #[derive(Default)]
 pub(super) struct Backlog {
-    /// Messages that were sent once and timed out. Their replies may still arrive, so they are not resent yet.
+    /// Messages whose first try has timed out. Their replies may still arrive, so they are not resent yet.
     pub(super) overdue: HashMap<RoundId, Cleanup>,
-    /// Waiting to be resent, earliest grant first.
+    /// Messages that wait to be resent, earliest grant first.
     queued: BTreeMap<(Token, RoundId), Cleanup>,
-    /// Resent, and waiting for the reply.
+    /// Messages that have been resent and await a reply.
     pub(super) in_flight: HashMap<RoundId, Cleanup>,
     dropped: u64,
 }

@@ -95,7 +95,7 @@ impl Task {
         };
         match (*timeout)? {
             Timeout::Forever => Some(delay),
-            // Shorten the pause so that the last round starts no later than the client's timeout.
+            // Do not pause beyond the client's timeout.
             Timeout::Millis(ms) => Duration::from_millis(ms.get())
                 .checked_sub(elapsed)
                 .filter(|left| !left.is_zero())

@@ -79,7 +79,7 @@ enum Purpose {
     Info,
     /// The `STATUS` that is sent to each node for a client's `LOCK.QINFO`, with the time at which it was sent.
     Status(MonotonicMicros),
-    /// Removes a waiter from the node's queue. The reply is ignored.
+    /// Removes a waiter from the node's queue. No request waits for the reply.
     Leave,
     /// An `UNVOTE` or `END` that the node missed earlier, resent from its [`Backlog`].
     Resent,
@@ -114,7 +114,7 @@ pub(super) struct Coordinator {
     /// The requests that wait for a lock, keyed by `Pending::since`, which identifies them in the nodes' notifications.
     waiting: HashMap<Token, Number>,
     polls: Polls,
-    /// The messages that each node has missed.
+    /// The `UNVOTE` and `END` messages to resend to each node.
     backlogs: Vec<Backlog>,
     /// Acquires that are delayed until the nodes have reported their clocks.
     early: Vec<Number>,
@@ -123,7 +123,7 @@ pub(super) struct Coordinator {
     rounds: HashMap<RoundId, Running>,
     surveys: HashMap<RoundId, Survey>,
     overdue: HashMap<RoundId, Overdue>,
-    /// The number of votes that arrived after the node timeout. [`take_slow_votes`](Self::take_slow_votes) resets it.
+    /// The number of late replies still to be added to the `slow_votes` counter of `INFO`.
     slow_votes: u64,
     due: BTreeSet<(MonotonicMicros, Due)>,
     outgoing: Vec<Outbound<Tag>>,
@@ -131,12 +131,13 @@ pub(super) struct Coordinator {
     log_lines: Vec<LogLine>,
 }
 
-/// A request whose reply is not yet known to have reached its client.
+/// An acquire, renewal or release in progress. A granted acquire is kept until its reply is delivered, so that it can
+/// be undone if the client disconnects.
 pub(super) struct Pending {
     job: Rc<Job>,
     start: MonotonicMicros,
-    /// The first token that the request proposed. Tokens are timestamps, so this serves as the request's arrival time,
-    /// by which the nodes order their queues.
+    /// The request's arrival time, by which the nodes order their queues. It is derived from the first proposed token,
+    /// since tokens are timestamps.
     since: Option<Token>,
     stage: Stage,
     /// The request's latest round.
@@ -192,7 +193,7 @@ enum Due {
 
 impl Coordinator {
     /// Creates a coordinator, or returns `None` if there are no nodes or too many. After a settings change, it inherits
-    /// node health, the clock offset and the messages to resend from `former`.
+    /// state from `former`, such as node health and the messages to resend.
     pub(super) fn new(
         settings: &Settings,
         nodes: &[Address],
@@ -282,7 +283,7 @@ impl Coordinator {
         mem::take(&mut self.done)
     }
 
-    /// Returns the number of votes that arrived after the node timeout, and resets the count.
+    /// Returns and resets the count of late replies, for the `slow_votes` counter of `INFO`.
     pub(super) fn take_slow_votes(&mut self) -> u64 {
         mem::take(&mut self.slow_votes)
     }
@@ -340,7 +341,7 @@ impl Coordinator {
         self.begin_round(number, now);
     }
 
-    /// Forgets the request of a client that disconnected before its reply. An acquire is cancelled, and any grant is
+    /// Forgets the request of a client that stopped waiting for its reply. An acquire is cancelled, and any grant is
     /// released. A renewal or release is not undone.
     pub(super) fn client_gone(&mut self, number: Number, now: MonotonicMicros) {
         let Some(pending) = self.requests.remove(&number) else {
@@ -363,7 +364,7 @@ impl Coordinator {
         self.leave(&pending.job, pending.waiter, 0..self.nodes.count());
     }
 
-    /// Forgets a request whose reply has been delivered.
+    /// Forgets a finished request whose reply was delivered, or which has no grant to undo.
     pub(super) fn reply_delivered(&mut self, number: Number) {
         if let Some(Pending { round, .. }) = self.requests.remove(&number) {
             if let Some(running) = self.rounds.get_mut(&round) {
@@ -373,7 +374,7 @@ impl Coordinator {
         }
     }
 
-    /// Handles the final result of a message. Called once per message.
+    /// Passes the final result of a message to the round or `LOCK.QINFO` that awaits it, if any.
     fn replied(&mut self, tag: Tag, sent: Sent, is_in_time: bool, now: MonotonicMicros) {
         match tag.purpose {
             Purpose::Round(message) => {

@@ -64,8 +64,7 @@ enum Fault {
     Disorder,
     /// A non-blocking client gives up after its first round.
     AsksOnce,
-    /// A non-blocking client whose round failed with no vote in its favour gives up without waiting for the outstanding
-    /// replies.
+    /// A non-blocking client ignores `Next::Listen`: it gives up without waiting for the outstanding replies.
     Hasty,
 }
 
@@ -300,7 +299,8 @@ impl World {
             Event::Arrive(number, node) => {
                 let mail = self.clients[number].to[node].pop_front();
                 self.arrive(setup, number, node, mail.expect("a message"));
-                // Deliver the reply at once if nothing else is in flight from this node to the client.
+                // To reduce the number of states, deliver the reply at once if nothing else is in flight from this node
+                // to the client.
                 let from = &mut self.clients[number].from[node];
                 if from.len() == 1
                     && let Some(reply) = from.pop_front_if(|back| matches!(back, Back::Reply(..)))
