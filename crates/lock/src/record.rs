@@ -128,6 +128,15 @@ pub struct Record<'a> {
 }
 
 impl<'a> Record<'a> {
+    /// Replaces the stored request id with a placeholder if it equals `id`. The placeholder shows that other holds may
+    /// have ids, so that the replay cache still records the lock's release.
+    pub(crate) fn without_request(mut self, id: RequestId<'_>) -> Self {
+        if self.request == Some(id) {
+            self.request = Some(RequestId(b"redis-lock:undone"));
+        }
+        self
+    }
+
     /// Reads a record. `None` when `bytes` are not exactly what [`Record::encode`] writes.
     pub fn parse(bytes: &'a [u8]) -> Option<Self> {
         let (rest, has_request) = match bytes.strip_prefix(MARKER) {

@@ -439,6 +439,36 @@ on_every_server! {
         }
     }
 
+    /// An owner is granted two requests at once, and connections close before the replies. After the retries the owner
+    /// must have two holds, or its first release would free a lock that is still in use. Without a retry, the
+    /// undelivered hold must be gone.
+    fn a_retry_of_an_undelivered_reentry_has_a_hold(flavour) {
+        let server = Server::start(flavour);
+        let cases = [(&[0, 1][..], true), (&[0], true), (&[1], true), (&[0], false), (&[1], false)];
+        for (round, (killed, retries)) in cases.into_iter().enumerate() {
+            server.call("LOCK.ACQUIRE k a 600000");
+            let requests = [0, 1].map(|id| format!("LOCK.RACQUIRE k b 600000 BLOCK 0 REQID {round}:{id}"));
+            let _connections = requests.each_ref().map(|request| waiter(&server, request));
+            let ids = clients(&server, "k");
+            let undelivered = || server.info_number("lock", "lock_undelivered_grants");
+            let expected = undelivered() + killed.len() as u64;
+            let kills = killed.iter().map(|&index| format!("CLIENT KILL ID {}", ids[index]));
+            let commands: Vec<_> = ["LOCK.RELEASE k a".to_owned()].into_iter().chain(kills).collect();
+            transaction(&mut server.raw(), commands.iter().map(String::as_str));
+            wait_until("the undelivered grants", || undelivered() == expected);
+            assert_eq!(server.call("EXISTS k"), i64::from(killed.len() < 2), "{killed:?}");
+            if retries {
+                for &index in killed.iter().chain(killed) {
+                    assert!(server.call(&requests[index]).as_int() > 0);
+                }
+                assert_held(&server, "k", "b", 2);
+                assert_eq!(server.call("LOCK.RELEASE k b"), 1);
+            }
+            release_last(&server, "k", "b");
+            assert_eq!(server.call(&requests[1 - killed[0]]).error_code(), Some("ENDED"));
+        }
+    }
+
     fn requests_with_one_id_for_different_locks_are_not_duplicates(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.MACQUIRE 2 x {x}y a 600000");

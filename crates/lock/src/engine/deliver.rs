@@ -8,10 +8,10 @@ use crate::keyspace::Keyspace;
 use crate::lease::{Deadline, Ttl};
 use crate::name::Lock;
 use crate::queue::{Client, Granted, Passed, WaitState, Waiter};
-use crate::record::{Owner, RequestId};
+use crate::record::{Owner, Record, RequestId};
 use crate::refusal::Refusal;
 use crate::replays::{Recorded, Subject};
-use crate::rules::{LockState, Released, Renewed, Requester, release, renew};
+use crate::rules::{LockState, Released, Remainder, Renewed, Requester, release, renew};
 use crate::time::{MonotonicMillis, Now};
 use crate::unclaimed::{Provisional, Rank};
 use crate::watchdog::Watch;
@@ -187,7 +187,19 @@ impl<C: Client> Engine<C> {
                         now.monotonic.as_millis(),
                     );
                 }
-            } else if let Released::Ended(token, remainder) = release(&state, owner, token) {
+            } else if let Released::Ended(token, mut remainder) = release(&state, owner, token) {
+                // The owner's other holds keep the token valid, so a retry would pass as a duplicate and add no hold.
+                // Forget the request's id, so that the retry counts as a new request.
+                if let (Remainder::Record(put), Some(id)) = (&mut remainder, &hold.request) {
+                    let id = id.as_request();
+                    self.replays
+                        .forget_acquire(lock, owner, id, now.monotonic.as_millis());
+                    if let Some(value) =
+                        Record::parse(&put.value).map(|record| record.without_request(id).encode())
+                    {
+                        put.value = value;
+                    }
+                }
                 self.end_hold(keys, lock, owner, token, remainder, now);
             }
         }

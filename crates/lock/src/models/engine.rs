@@ -491,10 +491,7 @@ impl Model {
     }
 
     /// Grants the request if it is a retry or a re-entry by an owner that holds the lock, and returns whether it did.
-    ///
-    /// A retry is recognised by the request id stored in the lock. If `knows_all` is set, the ids of the hold's earlier
-    /// requests are recognised too.
-    fn try_again(&mut self, params: &Params, ttl: i64, knows_all: bool) -> bool {
+    fn try_again(&mut self, params: &Params, ttl: i64) -> bool {
         let [lock] = params.locks.as_slice() else {
             return false;
         };
@@ -510,7 +507,7 @@ impl Model {
             return false;
         };
         let is_repeated = params.request.is_some()
-            && (params.request == holder.request || knows_all && granted == Some(holder.grant));
+            && (params.request == holder.request || granted == Some(holder.grant));
         if !is_repeated {
             if params.mode != (Mode::Exclusive { reentrant: true }) {
                 return false;
@@ -574,7 +571,7 @@ impl Model {
                 for waiter in self.waiters.clone() {
                     if waiter.params.owner == head.params.owner
                         && waiter.params.locks == [*lock]
-                        && self.try_again(&waiter.params, waiter.ttl(self.monotonic), false)
+                        && self.try_again(&waiter.params, waiter.ttl(self.monotonic))
                     {
                         self.waiters.retain(|other| other.id != waiter.id);
                         self.told.push(Delivered::Granted(waiter.id));
@@ -596,7 +593,7 @@ impl Model {
 
     /// Whether [`try_again`](Self::try_again) would succeed.
     fn holds_already(&self, params: &Params) -> bool {
-        self.clone().try_again(params, params.ttl, true)
+        self.clone().try_again(params, params.ttl)
     }
 
     /// Once grants are no longer paused, grants the re-entries and retries that were queued during the pause. A `QUEUE`
@@ -609,7 +606,7 @@ impl Model {
             if self.holds_already(&self.waiters[place].params) {
                 let waiter = self.waiters.remove(place);
                 if !waiter.is_kept() || waiter.poll.is_some() {
-                    self.try_again(&waiter.params, waiter.params.ttl, true);
+                    self.try_again(&waiter.params, waiter.params.ttl);
                 }
                 self.told.push(Delivered::Granted(waiter.id));
             }
@@ -698,7 +695,7 @@ impl Model {
         if is_held_back && params.wait_kind == WaitKind::No {
             return Reply::Quiet;
         }
-        if !is_held_back && self.try_again(&params, params.ttl, true) {
+        if !is_held_back && self.try_again(&params, params.ttl) {
             return Reply::Granted;
         }
         if !is_queued

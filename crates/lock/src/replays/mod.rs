@@ -179,6 +179,21 @@ impl Replays {
         self.push(Entry::new(request, kind, value ^ salt), now);
     }
 
+    /// Hides the result of an acquire from later lookups.
+    pub(crate) fn forget_acquire(
+        &mut self,
+        lock: Lock<'_>,
+        owner: Owner<'_>,
+        id: RequestId<'_>,
+        now: MonotonicMillis,
+    ) {
+        let salt = self.salt(lock, owner);
+        let request = self.hasher.hash_one((salt, Subject::Acquire(id)));
+        // A segment cannot remove an entry, so add a tombstone. `find` returns `None` for a `GaveUp` entry with a
+        // nonzero value.
+        self.push(Entry::new(request, Kind::GaveUp, 1 ^ salt), now);
+    }
+
     /// Remembers that `owner` has released the hold with this token.
     pub(crate) fn note_ended(
         &mut self,
