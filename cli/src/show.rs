@@ -20,7 +20,7 @@ use std::ffi::OsString;
 pub(crate) struct Options {
     /// The lock
     key: OsString,
-    /// How many holders and waiters to show at most
+    /// How many holders and waiters to show at most. For a quorum lock, limits only the waiters
     #[arg(long, value_name = "N", default_value_t = 100,
           value_parser = clap::value_parser!(u32).range(1..))]
     count: u32,

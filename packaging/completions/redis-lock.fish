@@ -51,7 +51,7 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s E -l confl
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l ttl -d 'The lease, which is renewed while the job runs: by default 30s, or the server\'s limit if lower' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l at-least -d 'Keep the lock for this long even if the job ends sooner; raises a shorter lease' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l at-most -d 'Stop the job so that the lock is free after this time; lowers a longer lease' -r
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l grace -d 'The time between TERM and KILL: by default a fifth of the lease, and 10s at most' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l grace -d 'The time between TERM and KILL: by default 10s, or a fifth of the lease if shorter' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l failover-timeout -d 'How long to retry in an outage, even with -n' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s h -l host -d 'The server\'s host, as for redis-cli' -r
@@ -85,7 +85,7 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l foreign -
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l json -d 'Print JSON'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l help -d 'Print help, as -h does without a host'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand list" -l tls -d 'Connect with TLS, as rediss:// does'
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand show" -l count -d 'How many holders and waiters to show at most' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand show" -l count -d 'How many holders and waiters to show at most. For a quorum lock, limits only the waiters' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand show" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand show" -s h -l host -d 'The server\'s host, as for redis-cli' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand show" -s p -l port -d 'The server\'s port, as for redis-cli' -r
@@ -139,7 +139,7 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -l key -d '
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -l help -d 'Print help, as -h does without a host'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -l tls -d 'Connect with TLS, as rediss:// does'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l match -d 'Scan only keys that match this glob; contended and watched locks are not filtered' -r
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l limit -d 'Keys to scan per node and refresh: by default 1000, or all when printing once' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l limit -d 'Keys to scan per node and refresh: by default 1000, or all when printing the locks once' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -l interval -d 'Milliseconds between two refreshes' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand top" -s h -l host -d 'The server\'s host, as for redis-cli' -r

@@ -63,7 +63,7 @@ pub(crate) struct Options {
     /// Stop the job so that the lock is free after this time; lowers a longer lease
     #[arg(long, value_name = "DURATION", value_parser = with_unit)]
     pub(super) at_most: Option<Duration>,
-    /// The time between TERM and KILL: by default a fifth of the lease, and 10s at most
+    /// The time between TERM and KILL: by default 10s, or a fifth of the lease if shorter
     #[arg(long, value_name = "DURATION", value_parser = with_unit)]
     grace: Option<Duration>,
     /// How long to retry in an outage, even with -n

@@ -29,7 +29,7 @@ pub(crate) struct Options {
     /// Scan only keys that match this glob; contended and watched locks are not filtered
     #[arg(long = "match", value_name = "PATTERN", default_value = "*")]
     pattern: String,
-    /// Keys to scan per node and refresh: by default 1000, or all when printing once
+    /// Keys to scan per node and refresh: by default 1000, or all when printing the locks once
     #[arg(long, value_name = "KEYS", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     limit: Option<u32>,
     /// Also show strings and hashes, which may be other libraries' locks
