@@ -3,14 +3,14 @@
 use module_api::{Context, EventClass, KeyChange, Module, Subscription, Topic};
 use std::ffi::CStr;
 
-/// The subscriptions that are active only while needed. Each one adds work to its own events, and lengthens a
-/// subscriber list that the server also scans for other events.
+/// The subscriptions that are active only while needed. Each one costs a callback per event, and lengthens a subscriber
+/// list that the server also scans for other events.
 ///
 /// Some servers cannot unsubscribe from keyspace events. There the subscription stays, and unneeded events are ignored.
 ///
 /// When some Valkey versions deliver a keyspace event to a module, they switch the client to the event's database and
 /// do not switch it back. A `MOVE`, or a `COPY` to another database, is then replicated in the wrong database and lost.
-/// On those versions the module uses `Topic::Keys` instead, which reports removed and overwritten keys, but not TTL
+/// On those versions, `Topic::Keys` replaces most keyspace events. It reports removed and overwritten keys, but not TTL
 /// changes.
 pub(crate) struct Subscriptions {
     /// Events that can free a lock or change its TTL.
@@ -21,8 +21,8 @@ pub(crate) struct Subscriptions {
     changes: Subscription,
     /// Each iteration of the event loop.
     sleeps: Subscription,
-    /// Whether this Valkey version leaves a client in the wrong database after a module receives a keyspace event. If
-    /// so, the `changes` subscription is used instead of most keyspace events.
+    /// Whether this Valkey version can leave a client in the wrong database after a module receives a keyspace event.
+    /// If so, the `changes` subscription is used instead of most keyspace events.
     pub(crate) has_event_db_bug: bool,
 }
 
@@ -63,7 +63,7 @@ const ALWAYS: [Topic; 6] = [
     Topic::Loading,
 ];
 
-/// The topics that can free a lock: keyspace events and bulk changes.
+/// The topics that report changes which can free a lock.
 const LOCKS: [Topic; 4] = [
     Topic::KeyEvents(&CLASSES),
     Topic::Flushes,
@@ -80,9 +80,9 @@ const LOCKS_WITH_EVENT_DB_BUG: [Topic; 4] = [
     Topic::Slots,
 ];
 
-/// The classes of keyspace events that can free a lock or shorten its lease. Sorted sets are included because `ZREM`
-/// can remove a holder of a shared lock. String events are not needed: a lock overwritten by `SET` is still held, and
-/// setting a TTL also emits a generic event.
+/// The classes of keyspace events that can free a lock, shorten its lease or change its key's type. Sorted sets are
+/// included because `ZREM` can remove a holder of a shared lock. String events are not needed: a lock overwritten by
+/// `SET` is still held, and setting a TTL also emits a generic event.
 const CLASSES: [EventClass; 5] = [
     EventClass::Generic,
     EventClass::Expired,
@@ -104,8 +104,8 @@ fn has_event_db_bug(version: &str) -> bool {
 }
 
 impl Subscriptions {
-    /// Subscribes to the topics in `ALWAYS`. On a Valkey version in `WITH_EVENT_DB_BUG`, also selects the topics that
-    /// avoid its bug.
+    /// Subscribes to the topics in `ALWAYS`. On a Valkey version in the range `WITH_EVENT_DB_BUG`, also makes later
+    /// subscriptions use `LOCKS_WITH_EVENT_DB_BUG` instead of `LOCKS`, to avoid that bug.
     pub(crate) fn begin<M: Module>(&mut self, ctx: Context<'_>) -> Result<(), String> {
         let version = ctx.info(c"server", c"valkey_version");
         if version.is_some_and(|version| has_event_db_bug(&version)) {

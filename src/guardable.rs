@@ -153,5 +153,5 @@ const CATEGORIES: usize = 6;
 /// The index of the subcommands in a `COMMAND INFO` entry.
 const SUBCOMMANDS: usize = 9;
 
-/// An upper bound on the length of a subcommand's name.
+/// The maximum length of an argument that is looked up as a subcommand.
 const MAX_SUBCOMMAND: usize = 64;

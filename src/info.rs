@@ -5,7 +5,7 @@ use super::locks::Locks;
 use lock::monitor::BOUNDS_MS;
 use std::ffi::CStr;
 
-/// The counters and gauges of `INFO lock`, as names and values. The server prefixes each name with `lock_`.
+/// The main counters and gauges of `INFO lock`, as names and values. The server prefixes each name with `lock_`.
 pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
     let engine = &locks.engine;
     let (stats, waits, node) = (&engine.stats, &engine.waits, &locks.node);

@@ -15,7 +15,7 @@ use quorum::node::Node;
 /// The module's state.
 #[derive(Default)]
 pub(crate) struct Locks {
-    /// The lock engine, with all waiters and watchdog leases.
+    /// The engine for single-server locks, with their waiters and watchdog leases.
     pub(crate) engine: Engine<Waiter>,
     /// `lock.max-ttl`, or 0 for no limit. `engine.max_ttl` has a copy, and also remembers a previous, higher limit
     /// until the leases granted under it have expired.
@@ -36,7 +36,7 @@ pub(crate) struct Locks {
     pub(crate) quiet: QuietTimes,
     /// This server's state as a quorum node.
     pub(crate) node: Node,
-    /// Whether `node` may still have records of expired quorum leases, which the timer must free.
+    /// Whether the last clean-up of expired quorum leases in `node` ran out of time, so that the timer must resume it.
     pub(crate) has_expired_promises: bool,
     pub(crate) deprecated: Deprecated,
     pub(crate) guardable: Guardable,

@@ -50,8 +50,8 @@ impl Marker {
         }
     }
 
-    /// Removes the marker file. No sync is needed: if the file reappears after a crash, the server merely pauses grants
-    /// unnecessarily at startup.
+    /// Removes the marker file. No sync is needed: if the file reappears after a crash, it causes at worst an
+    /// unnecessary pause in granting or voting.
     pub(crate) fn remove(&mut self, ctx: Context<'_>) {
         if mem::take(&mut self.is_on_disk)
             && let Err(error) = fs::remove_file(&self.path)

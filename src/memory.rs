@@ -3,8 +3,10 @@
 //! The server does not abort a transaction or script halfway for lack of memory. It refuses a transaction as a whole,
 //! and a script only before its first write. `LOCK.ACQUIRE`, `LOCK.RACQUIRE` and `LOCK.GUARD` lack the `deny-oom` flag
 //! that the server uses for this, so they must give the same guarantee themselves. The module API does not reveal where
-//! a script begins or what a transaction contains, so a command filter tracks both while memory is full. When in doubt,
-//! the module allows the request, since losing data is worse than exceeding the limit.
+//! a script begins or what a transaction contains, so a command filter tracks both while memory is full.
+//!
+//! When in doubt, the module allows the request. A half-applied transaction or script can lose data, which is worse
+//! than exceeding the limit.
 
 use crate::error::Error;
 use crate::guardable::Guardable;
@@ -112,9 +114,9 @@ impl<M: Module> FullServer<M> {
             }
             return Ok(Memory::Ignored);
         }
-        // A script must not be aborted after its first write, so inside a script the server's memory check is requested
-        // only if memory is full and nothing has been written. Even if memory is not full now, the check could fail:
-        // the server uses the memory state from the script's start, and the script may have freed memory since.
+        // In a script, ask for the server's memory check only before the first write, since a script must not be
+        // aborted halfway. Also skip the check if memory is not full now. The server goes by the memory state at the
+        // script's start, so it could refuse a script that has freed memory since.
         let is_checked =
             !ctx.is_in_script() || self.is_full(ctx, key) && !self.may_have_written(ctx);
         Ok(if is_checked {

@@ -258,8 +258,8 @@ impl Locks {
         self.check_replicas(ctx);
     }
 
-    /// Periodic housekeeping. Among other things, frees spare memory and has the timer stop unneeded subscriptions.
-    /// Doing that as soon as a queue empties would mean recreating both for the next waiter.
+    /// Runs periodic housekeeping, such as freeing spare memory and asking the timer to stop unneeded subscriptions.
+    /// If these were released as soon as a queue empties, the next waiter would have to allocate and subscribe again.
     fn on_cron(&mut self, ctx: Context<'_>) {
         let now = clocks();
         if ctx.is_paused() {
@@ -344,8 +344,8 @@ impl Locks {
         self.engine.limits.blocked = max - max / 10;
     }
 
-    /// Limits the cache that recognizes retried requests to `lock.max-request-memory`, and to an eighth of `maxmemory`.
-    /// The cache counts towards `maxmemory` and cannot be evicted.
+    /// Sets the memory limit of the cache that recognizes retried requests, from `lock.max-request-memory`. The setting
+    /// is capped at an eighth of `maxmemory`, because the cache counts towards `maxmemory` and cannot be evicted.
     fn note_max_memory(&mut self, ctx: Context<'_>) {
         let bytes = match ctx.setting("maxmemory").parse::<u64>() {
             Ok(max) if max > 0 => self.max_request_bytes.min(max / 8),
@@ -354,7 +354,7 @@ impl Locks {
         self.engine.replays.max_bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
     }
 
-    /// Applies the slow log's length and `lock.long-held-keys` to the monitor.
+    /// Applies the slow log's maximum length and `lock.long-held-keys` to the monitor.
     fn configure_monitor(&mut self) {
         let monitor = &mut self.engine.monitor;
         let max_len = usize::try_from(self.slowlog_max_len).unwrap_or(usize::MAX);

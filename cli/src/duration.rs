@@ -23,8 +23,8 @@ pub(crate) fn with_unit(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Whether `text` has a unit `M` that could mean either minutes or months. Next to hours or seconds, as in `1H30M`, it
-/// clearly means minutes.
+/// Whether `text` has a unit `M` that could mean either minutes or months. Together with the unit `h` or `s` in either
+/// letter case, as in `1H30M`, it is taken to mean minutes.
 fn may_mean_months(text: &str) -> bool {
     let units: Vec<&str> = text.split(|char: char| !char.is_alphabetic()).collect();
     units.contains(&"M") && !["h", "H", "s", "S"].iter().any(|unit| units.contains(unit))

@@ -95,8 +95,8 @@ impl From<RedisError> for Failure {
     }
 }
 
-/// Part of the error text from a server that has reached `maxclients`. This error is recognised by its text, because it
-/// can arrive as the reply to `AUTH`, and would then look like a failed login.
+/// Part of the error text from a server that has reached `maxclients`. The error is recognised by its text, because it
+/// has only the generic code `ERR`.
 const FULL: &str = "max number of clients";
 
 pub(crate) fn is_full(error: &RedisError) -> bool {

@@ -15,8 +15,10 @@ const END: ArgSpec = ArgSpec::block(
     ],
 );
 
-/// `END` ends the quiet time, the pause in granting locks after a restart or failover. `PROOF` is sent to a demoted
-/// primary. Its reply lets the new primary verify that no lock is missing, and so end the pause safely.
+/// `LOCK.QUIET END` ends the quiet time, the pause in granting locks after a restart or failover.
+///
+/// To end it safely after a failover, send `LOCK.QUIET PROOF` to the demoted primary, and pass the reply to the new
+/// primary with `LOCK.QUIET END PROOF`. The new primary uses it to verify that no lock is missing.
 pub(crate) struct Quiet;
 
 impl Command<Locks> for Quiet {

@@ -1,8 +1,8 @@
 //! `lock.quorum-NAME`: aliases of the coordinator module's `quorum.NAME`.
 //!
-//! A server gives each module only the settings that begin with its name. So this module stores the aliases, and keeps
-//! them equal to those of the coordinator. This synchronization starts only once an alias is set. Otherwise
-//! `CONFIG REWRITE` would write deprecated names into every coordinator's file.
+//! A module can only register settings under its own name. So the `lock` module stores the aliases, and keeps them in
+//! sync with the coordinator's settings. This starts only once an alias has a non-default value. Otherwise
+//! `CONFIG REWRITE` would write deprecated names into every coordinator's configuration file.
 
 use crate::locks::Locks;
 use module_api::{Context, Event, Setting, SharedSettings};

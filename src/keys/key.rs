@@ -120,7 +120,7 @@ pub(crate) fn holders_with_token(
     Ok(holders)
 }
 
-/// Whether the lock is held with `token`. Fails with `WRONGTYPE` if the key contains something other than a lock.
+/// Whether the lock is held with `token`. Fails with `WRONGTYPE` if the key cannot be read as a lock.
 pub(super) fn is_held_by(
     key: &mut Key<'_>,
     token: Token,

@@ -56,7 +56,7 @@ pub(crate) struct Keys<'c> {
     /// Whether writes are allowed, or `None` if that is not known yet. The result of a probe is cached here, since a
     /// server that refuses writes does so for all keys.
     accepts_writes: Option<bool>,
-    /// How many more calls of `state` may remove expired holders from a shared lock. Starts at `MAX_CLEANUPS`.
+    /// How many more calls of `state` may remove expired holders from a shared lock. See `MAX_CLEANUPS`.
     cleanups_left: u32,
 }
 
@@ -143,7 +143,7 @@ impl<'c> Keys<'c> {
         }
     }
 
-    /// Probes whether the server would accept a client's write to this lock.
+    /// Makes a trial write to the lock's key, to learn whether the server accepts writes and serves that key.
     fn probe_write(&mut self, lock: Lock<'_>) -> Writable {
         self.open = None;
         self.select(lock.db);

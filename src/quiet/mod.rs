@@ -79,7 +79,7 @@ impl Locks {
         }
     }
 
-    /// Updates the pauses in granting and voting (the quiet times), and logs any change. Called on each cron tick.
+    /// Updates the pauses in granting and voting (the quiet times), and logs them as needed. Called on each cron tick.
     pub(crate) fn review_quiet(&mut self, ctx: Context<'_>) {
         if !mem::replace(&mut self.quiet.is_startup_done, true) {
             // Startup is over. An AOF that is loaded later must not end the pause in granting locks.
@@ -119,9 +119,8 @@ impl Locks {
         }
     }
 
-    /// Updates the replica state after a change of settings or replicas. Warns if a server with replicas and
-    /// `lock.max-ttl` does not enforce `min-replicas-to-write`, since a primary that is cut off would then keep
-    /// granting.
+    /// Rechecks `min-replicas-to-write` after the settings or the connected replicas change. Warns if it is not
+    /// enforced on a server with replicas and `lock.max-ttl`, since a primary that is cut off would then keep granting.
     pub(crate) fn check_replicas(&mut self, ctx: Context<'_>) {
         self.quiet.needed_replicas = settings::needed_replicas(ctx);
         let replicas = if self.quiet.needed_replicas > 0 {

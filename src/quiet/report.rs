@@ -24,7 +24,7 @@ pub(crate) struct Report {
     was_promoted: bool,
     /// Why the old primary's failover proof failed its latest verification, if it did. Cleared on promotion.
     rejection: Option<Rejection>,
-    /// The reason that was last logged.
+    /// The reason that was last logged. Reset on promotion.
     logged: Reason,
     /// Whether this server is known to be a quorum node, because it has received a request such as `LOCK.NODE VOTE` or
     /// `LOCK.NODE STATUS`. A pause in voting is logged, and shown by `LOCK.DOCTOR`, only if this is set.

@@ -54,7 +54,7 @@ struct Block {
     lines: Vec<String>,
 }
 
-/// Languages whose blocks must be excerpts of a file in [`SOURCES`].
+/// Languages whose blocks must be excerpts of a file in [`SOURCES`]. Python blocks on the `PASTED` pages are exempt.
 const CODE: [&str; 11] = [
     "c",
     "dockerfile",
@@ -703,8 +703,8 @@ on_every_server! {
         }
     }
 
-    /// A server starts with `redis.conf.example`, with its commented-out settings for keyspace notifications and for
-    /// the modules enabled.
+    /// A server starts with `redis.conf.example`. The test first uncomments `notify-keyspace-events` and the modules'
+    /// settings.
     fn the_example_configuration_starts_a_server(flavour) {
         let text = fs::read_to_string(root().join("redis.conf.example")).unwrap();
         let text = text.replace("# notify-", "notify-").replace("# lock.", "lock.").replace("# quorum.", "quorum.");

@@ -79,7 +79,7 @@ pub(crate) fn run(flavour: Flavour, operations: usize) {
     });
 }
 
-/// Prints the progress, and appends it to the results file.
+/// Prints the progress. If `REDIS_LOCK_RESULTS` is set, also appends it to that file.
 fn report(server: &Server, done: usize, waits: &Waits, memory: Memory, begin: Instant) {
     let Memory { used, resident } = memory;
     let Waits {

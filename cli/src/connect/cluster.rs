@@ -11,8 +11,8 @@ const MAX_REDIRECTIONS: usize = 16;
 pub(crate) struct Member {
     pub(crate) node: Node,
     pub(crate) id: String,
-    /// The node's IP address with its plain and TLS ports. Replicas connect to one of these, even
-    /// if the node announces another endpoint to clients.
+    /// The node's `ip` from `CLUSTER SHARDS`, with its plain and TLS ports. Used to match addresses in
+    /// `INFO replication`, which can differ from the endpoint that the node announces to clients.
     pub(crate) ip_addresses: Vec<Address>,
     /// Whether this node may store locks. True for an online primary, for a failed primary that still owns slots, and
     /// for a standalone server.

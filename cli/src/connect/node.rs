@@ -14,7 +14,7 @@ use std::str::FromStr;
 use std::thread;
 use std::time::Duration;
 
-/// How long a server may take to accept a connection, or to reply.
+/// The default timeout for connecting to a server, and for each read and write.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A server's host and port.

@@ -91,8 +91,8 @@ impl Target {
                 "several URLs name independent servers: give one at a time, \
                  or add --quorum to run, show or release if they are a quorum's coordinators",
             )),
-            // Skip a node whose slot map is empty. A node that was removed from the cluster keeps running, and often
-            // replies first because it is idle.
+            // Skip a node whose slot map is empty, such as one that was removed from the cluster and reset. It may
+            // still be running, and reply first because it is idle.
             Mode::Cluster if self.seeds.len() > 1 => {
                 cluster::ensure_slots(&mut server, query)?;
                 Ok(server)

@@ -27,8 +27,8 @@ pub(super) fn certificates(
     }))
 }
 
-/// Reads a PEM file and checks that it has a `label` block. rustls would treat a file of the wrong
-/// kind as an empty list.
+/// Reads a PEM file and checks that it has a `label` block. Without the check, a file that lacks certificates would be
+/// parsed as an empty list of them.
 fn read(path: &Path, label: &str) -> Result<Vec<u8>> {
     let wrong = |cause: String| Failure::usage(cause).context(path.display());
     let bytes = fs::read(path).map_err(|error| wrong(error.to_string()))?;

@@ -42,7 +42,7 @@ pub(crate) fn listed(reply: &Value) -> Vec<Listed> {
     let listed = |node| {
         Some(Listed {
             address: text_field(node, "node")?.parse().ok()?,
-            // NOPERM is not a fault: the coordinator's ACL user may just lack access to this key.
+            // Ignore `NOPERM`, since it may only mean that the coordinator's ACL user lacks access to this key.
             fault: ["error", "vote-error"]
                 .into_iter()
                 .filter_map(|name| text_field(node, name))

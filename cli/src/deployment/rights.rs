@@ -34,8 +34,8 @@ pub(crate) const KILL: Probe = Probe::new("client|kill", &["CLIENT", "KILL", "TY
 pub(crate) const REPLCONF: Probe = Probe::new("replconf", &["REPLCONF", "-"]);
 pub(crate) const PSYNC: Probe = Probe::new("psync", &["PSYNC", "?", "-"]);
 
-// These two commands take no arguments that could be made invalid, so sending them would really run them. Check them
-// only with `denied_to`, which uses ACL DRYRUN.
+// These two commands take no arguments that could be made invalid, so passing them to `lack` would really run them. Use
+// `denied_to`, which sends `ACL DRYRUN`.
 pub(crate) const REWRITE: Probe = Probe::new("config|rewrite", &["CONFIG", "REWRITE"]);
 pub(crate) const UNPAUSE: Probe = Probe::new("client|unpause", &["CLIENT", "UNPAUSE"]);
 

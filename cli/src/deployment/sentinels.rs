@@ -73,7 +73,7 @@ impl Instance {
         self.has_flag("s_down") || self.rejects_ping()
     }
 
-    /// Whether the Sentinel has a working link to this server, and knows that it is a replica.
+    /// Whether the Sentinel has a working link to this server, and regards it as a replica.
     pub(crate) fn is_live_replica(&self) -> bool {
         !self.has_flag("disconnected")
             && self.number("last-ok-ping-reply") < LIVE_LINK_MS
@@ -114,7 +114,7 @@ impl View {
         self.replicas.iter().any(is_fit)
     }
 
-    /// Whether this Sentinel knows a replica that it could promote, and is connected to every replica that is not down.
+    /// Whether this Sentinel knows a live replica with a priority above 0, and is connected to every live replica.
     /// Sentinel needs a moment to reconnect to a restarted replica.
     pub(crate) fn is_ready(&self) -> bool {
         self.knows_replica()
@@ -124,8 +124,8 @@ impl View {
                 .all(|replica| replica.is_down() || !replica.has_flag("disconnected"))
     }
 
-    /// Lists this Sentinel's problems with rejected logins and with too few peers, each with its fix. Whether it has a
-    /// replica to promote is checked separately, by [`Self::knows_replica`].
+    /// Checks whether this Sentinel is rejected by a server or peer, or reaches too few peers. Returns each problem and
+    /// its fix. Whether it has a replica to promote is checked separately, by [`Self::knows_replica`].
     pub(crate) fn faults(&self) -> Vec<String> {
         let service = &self.service;
         let mut faults = Vec::new();

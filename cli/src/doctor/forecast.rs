@@ -120,8 +120,7 @@ pub(super) fn failover_pause(members: &[Member], replacement: Replacement) -> Pa
         .iter()
         .find_map(|replica| replica.number("cluster-node-timeout"));
     // Look for a replica that could be promoted automatically. While the primary is up, the replica must follow it
-    // directly and be in sync. That is not required once the primary is down, since every replica has then lost its
-    // link.
+    // directly and be in sync. Skip that check if the primary is down, since no replica can be connected to it then.
     let has_candidate = alive.iter().any(|replica| {
         !replica.is_barred
             && (primary.is_down || replica.is_in_sync() && replica.link != Link::Indirect)
@@ -133,8 +132,8 @@ pub(super) fn failover_pause(members: &[Member], replacement: Replacement) -> Pa
         )
     };
     let (waiting, until) = match (replacement, node_timeout) {
-        // After one replica is promoted, the remaining ones would be too few for its `min-replicas-to-write`. It would
-        // refuse writes until the crashed primary returns as a replica.
+        // The promoted replica may have too few replicas left to meet its `min-replicas-to-write`. It would then refuse
+        // writes until the crashed primary returns as a replica.
         _ if needed.max() >= Some(alive.len() as u64) => (
             Some(0),
             "until it is back, since its successor lacks the replicas to write".to_owned(),

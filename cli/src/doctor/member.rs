@@ -13,7 +13,8 @@ use redis::Value;
 /// this is normal for a replica.
 const IS_REPLICA: &str = "This server grants no locks now: it is a replica";
 
-/// The prefix of a `LOCK.DOCTOR` line that is only a note, although older modules do not mark it with `Note:`.
+/// The first words of the `LOCK.DOCTOR` note about a Valkey bug. Older modules omit the `Note:` prefix, so the line
+/// would otherwise count as a problem.
 const OLD_VALKEY: &str = "This version of Valkey";
 
 /// Older modules advise enabling the append-only file with these words, without first checking that this is safe. The
@@ -233,8 +234,8 @@ impl Member {
         )
     }
 
-    /// Reports a problem that tells the operator to apply `settings`. Drops `LOCK.DOCTOR` advice that begins by
-    /// changing the first of them, because the module does not know the other servers' values.
+    /// Reports a problem that tells the operator to apply `settings`. It replaces `LOCK.DOCTOR` advice whose list of
+    /// changes starts with the same setting, because the module does not know the other servers' values.
     pub(super) fn demand(&mut self, why: &str, settings: &[(&str, u64)]) {
         if let Some((first, _)) = settings.first() {
             let asks = ["CONFIG SET", "Set", "Put"].map(|verb| format!("{verb} {first}"));

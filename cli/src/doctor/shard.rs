@@ -53,8 +53,8 @@ pub(super) fn judge(members: &mut [Member], replacement: Replacement) -> Cost {
             known => known.map(|_| true),
         };
         has_fault |= is_safe == Some(false);
-        // A server that syncs every write trusts its append-only file, and grants locks immediately after a restart. If
-        // the restart lost a lock, the server could grant it to a second holder.
+        // A server that syncs every write may trust its append-only file, and grant locks immediately after a restart.
+        // If the restart lost a lock, the server could grant it to a second holder.
         has_fault |= only.restart_loses_data() && only.is_durable() == Some(true);
         is_complete &= is_safe.is_some();
         restart_pause(only)
@@ -131,8 +131,10 @@ fn check_max_ttl(members: &mut [Member]) -> bool {
 }
 
 /// Checks that each server's `min-replicas-to-write` is at least half of the replicas, and that all have the same
-/// non-zero `min-replicas-max-lag`. If Sentinel would fail over too early for that lag, a lag above [`USUAL_LAG_S`] is
-/// reported too. Returns `true` if no server needs a change.
+/// non-zero `min-replicas-max-lag`. Returns `true` if no server needs a change.
+///
+/// If Sentinel could replace an isolated primary that still accepts writes, the lag must also be at most
+/// [`USUAL_LAG_S`].
 fn check_min_replicas(members: &mut [Member], replacement: Replacement) -> bool {
     let replicas = members.len().saturating_sub(1) as u64;
     let half = replicas.div_ceil(2);

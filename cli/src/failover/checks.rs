@@ -25,8 +25,8 @@ impl Checks {
         }
     }
 
-    /// Warns that a check could not run, as with missing rights or an older module. This does not
-    /// block the failover.
+    /// Warns that a check could not run, for example because of missing rights or an older module. This does not block
+    /// the failover.
     pub(super) fn skip(&mut self, what: &str, cause: impl Display) {
         self.warn(format!("cannot check {what}: {cause}"));
     }

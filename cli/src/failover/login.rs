@@ -31,8 +31,8 @@ pub(super) fn check(shard: &mut Shard, candidates: &[Address], checks: &mut Chec
     for new in candidates.iter().map(|address| old.at(address)) {
         let successor = logins.iter().find(|login| is_at(login, &new));
         for login in &logins {
-            // Test each server's replication credentials against the future primary, `new`. Test the credentials of
-            // `new` against `old`, since a later failover back will need them. They may be wrong even though `new` is
+            // Test the other servers' replication credentials against the future primary, `new`. Test those of `new`
+            // against `old`, since a later failover back will need them. They may be wrong even though `new` is
             // replicating now, because it may have connected before a password change.
             let primary = if is_at(login, &new) { old } else { &new };
             login.try_at(primary, checks)?;

@@ -32,8 +32,8 @@ pub(super) fn check_start(shard: &mut Shard, checks: &mut Checks) -> Result<()> 
             continue;
         }
         let node = server.node.clone();
-        // Use `LOCK.DOCTOR SETTINGS` as a version check. A module that rejects it is too old to report restart
-        // problems.
+        // Use `LOCK.DOCTOR SETTINGS` as a version check. A module that lacks this subcommand is too old to report
+        // restart problems.
         match error(&server.send(("LOCK.DOCTOR", "SETTINGS"))?) {
             None => {}
             Some(refusal) if refusal.starts_with("ERR") => {

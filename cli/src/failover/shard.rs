@@ -31,7 +31,7 @@ impl Replica {
         Err(Failure::failed(format!("{} {problem}", self.address)))
     }
 
-    /// Whether this replica may be chosen automatically for promotion. Operators forbid that by setting its
+    /// Whether this replica may be chosen for promotion when the user names none. Operators forbid that by setting its
     /// `replica-priority` to 0.
     pub(super) fn is_candidate(&self) -> bool {
         self.info.field("slave_priority") != "0"

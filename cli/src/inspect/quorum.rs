@@ -105,7 +105,7 @@ fn voters(coordinator: &Node, listed: &[Listed]) -> Result<Vec<Node>> {
     Ok(voters)
 }
 
-/// Returns the first voting node in the coordinator's list.
+/// Returns the first voting node in the coordinator's list. Fails unless a majority of the nodes vote.
 pub(super) fn first_voter(coordinator: &Node) -> Result<Node> {
     let listed = coordinator::nodes(&mut Server::new(coordinator.clone()))?;
     let mut voters = voters(coordinator, &listed)?.into_iter();

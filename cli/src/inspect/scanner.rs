@@ -35,8 +35,8 @@ pub(crate) struct Search {
     pub(crate) limit: Option<u32>,
     /// Whether to include locks written by other software even if they are neither contended nor watched.
     pub(crate) foreign: bool,
-    /// Whether to also read the data for `top`: statistics, the slow log, and the contended and
-    /// watched locks.
+    /// Whether to also read the data for `top`: statistics, the slow log, and contended or watched locks that the key
+    /// scan has not reached.
     pub(crate) with_activity: bool,
 }
 
@@ -169,7 +169,7 @@ struct Pass<'a> {
     snapshot: Snapshot,
     watches: BTreeMap<Key, Vec<Watch>>,
     locks: BTreeMap<Key, Lock>,
-    /// The first error reply to each command, by command name. `WRONGTYPE` for a key that is not a lock is ignored.
+    /// The error replies to report, at most one per command name. `WRONGTYPE` for a key that is not a lock is ignored.
     refusals: BTreeMap<&'static str, String>,
 }
 

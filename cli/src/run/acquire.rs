@@ -40,8 +40,9 @@ pub(super) async fn connect(target: &Target, options: &Options) -> Result<Locks>
     }
 }
 
-/// Acquires the lock. Returns its guard and the end of its lease, or `None` if the lock is busy. An outage is an error,
-/// never `None`, because users take "busy" to mean that another machine runs the job.
+/// Acquires the lock. Returns its guard and the end of its lease, or `None` if the lock is busy: held or awaited by
+/// another client. If only an outage prevents the grant, returns an error, because users take "busy" to mean that
+/// another machine runs the job.
 pub(super) async fn acquire(
     target: &Target,
     locks: &Locks,

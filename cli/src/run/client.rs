@@ -17,8 +17,8 @@ use tokio::task::spawn_blocking;
 /// renew yet.
 pub(super) async fn connect(target: &Target, options: &Options) -> Result<Locks> {
     if options.quorum {
-        // Check the address now. The client library connects lazily, and would retry a wrong
-        // address for the whole wait.
+        // Check the address now. The client library connects lazily, and would retry a wrong address for ever if the
+        // wait is unlimited.
         target.connect_to_coordinator()?;
         let coordinators: RedisResult<Vec<Client>> =
             target.seeds.iter().map(Node::client).collect();
@@ -86,7 +86,7 @@ pub(super) enum Probe {
 /// Sends a plain `LOCK.ACQUIRE` to check that the lock is really busy. Fails if the server rejects the request.
 ///
 /// The client library also reports "busy" in the quiet time, when the server pauses grants after a restart or failover.
-/// A plain request tells the two cases apart, because it gets a `QUIET` error for a free lock in the quiet time.
+/// A plain request then gets a `QUIET` error if the lock is free and nobody is waiting for it.
 pub(super) async fn probe(target: &Target, options: &Options) -> Result<Probe> {
     let mut request = cmd("LOCK.ACQUIRE");
     request

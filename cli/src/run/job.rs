@@ -39,12 +39,12 @@ pub(super) struct Job {
     guard: Guard,
     /// The time at which the guard process kills the job, unless a renewal of the lease postpones it.
     deadline: Instant,
-    /// The command's exit status. Its children may outlive it.
+    /// The command's exit status, once it has exited. The command's children may still be running.
     status: Option<u8>,
     wants_terminal: bool,
     terminal: Option<Loan>,
-    /// A helper process that detects signals sent to the job's process group. It belongs to that group, so it is killed
-    /// when the command exits. Otherwise the group would never become empty.
+    /// A helper process that joins the job's process group to detect signals sent to it. We kill the helper when the
+    /// command exits, or the group would never become empty.
     witness: Option<Witness>,
     /// When each signal was last seen to reach the job directly, rather than being forwarded by this process.
     direct: HashMap<Signal, Instant>,
@@ -129,17 +129,17 @@ impl Job {
         }
     }
 
-    /// Whether `signal` was seen to reach the job directly, at or after `since`. Clears the record, so that a delivery
-    /// is not counted twice.
+    /// Whether we noticed, at or after `since`, that the job got `signal` without this process forwarding it. Forgets
+    /// that delivery, so that it is not counted twice.
     pub(super) fn take_direct(&mut self, signal: Signal, since: Instant) -> bool {
         self.ask_witness(None);
         self.direct.remove(&signal).is_some_and(|at| at >= since)
     }
 
-    /// Updates `direct` from the pending signals of the `witness` process. Skips `own`, the signal that this process
-    /// has just sent to the job.
+    /// Records in `direct` the signals that others have sent to the job. They show up as pending in `witness`, a
+    /// process in the job's group that blocks signals. Skips `own`, which this process has just sent.
     ///
-    /// We cannot clear those pending signals, so a witness that has reported one is replaced.
+    /// We cannot clear another process's pending signals, so a witness that has reported one is replaced.
     fn ask_witness(&mut self, own: Option<Signal>) {
         let seen = |witness: &Witness| witness.seen(TERMINATING.into_iter().chain(USER));
         let Some(witness) = self.witness.take_if(|witness| !seen(witness).is_empty()) else {

@@ -8,7 +8,7 @@ const MAX_DEFAULT_GRACE: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy)]
 pub(super) struct Timing {
-    /// The time between TERM and KILL.
+    /// How long the job gets to exit between TERM and KILL, if the lease allows.
     pub(super) grace: Duration,
     /// The time between KILL and the end of the lease. It allows for late timers, clock drift, and
     /// the job's exit.

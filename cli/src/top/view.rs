@@ -15,7 +15,7 @@ use std::fmt::Write;
 const BOLD: Style = Style::new().add_modifier(Modifier::BOLD);
 const REVERSED: Style = Style::new().add_modifier(Modifier::REVERSED);
 
-/// The counters whose rates are shown, in this order.
+/// The counters whose rates are shown for a server that is not a quorum node, in display order.
 const RATES: [&str; 9] = [
     "grants",
     "handovers",

@@ -10,8 +10,8 @@ use testkit::{Proxy, Quorum, Server, cli, on_servers, wait_until};
 on_servers! {
     [redis_8_8]
 
-    /// `run` reports a server that refuses all locks as an error, not as a busy lock. Otherwise `-E 0` would silently
-    /// skip the job on every machine.
+    /// If an outage keeps the server from granting an uncontended lock, `run` reports an error, not a busy lock.
+    /// Otherwise `-E 0` would silently skip the job on every machine.
     fn an_outage_does_not_pass_for_busy(flavour) needs(own_config) {
         thread::scope(|scope| {
             for (setting, value, cause) in [

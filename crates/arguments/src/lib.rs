@@ -227,7 +227,7 @@ impl<'a> Options<'a> {
         args: &mut impl Iterator<Item = W>,
         allowed: &[Word],
     ) -> Result<Self, Error> {
-        // Fast path: most requests have no options.
+        // Fast path for requests without options.
         if args.size_hint().1 == Some(0) {
             return Ok(Self::default());
         }

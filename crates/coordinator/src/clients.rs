@@ -97,7 +97,6 @@ impl Host for EventLoop<Clients> {
     }
 }
 
-/// The monotonic clock.
 fn now() -> MonotonicMicros {
     MonotonicMicros(monotonic_clock())
 }

@@ -8,8 +8,8 @@ use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
 use std::mem;
 
-/// The minimum number of recent releases to remember. Older ones are not needed, because a repeated release or a late
-/// renewal arrives soon after the original release.
+/// The minimum number of recent releases to remember. A repeated release or a late renewal usually arrives soon after
+/// the original release. If that has been forgotten, it counts as a lost lease.
 const REMEMBERED: usize = 10_000;
 
 /// Counts lost leases. It remembers recent releases, so that a lock that its owner released is not counted as lost.
@@ -50,7 +50,7 @@ impl Losses {
     }
 
     /// Records the end of a request, and counts a lost lease if a holder found its lock gone. `result` is `None` if the
-    /// client disconnected.
+    /// client stopped waiting for the reply.
     pub(crate) fn ended(&mut self, number: Number, result: Option<&Finished>) {
         let is_gone = matches!(
             result,

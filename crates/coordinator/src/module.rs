@@ -29,7 +29,7 @@ impl Module for Clients {
                 "can't subscribe to the server's configuration and event loop events".to_owned(),
             );
         }
-        // Export the settings to the lock module, which also offers them under their deprecated names.
+        // Export the settings to the lock module, which also offers most of them under deprecated names.
         if !ctx.share_settings::<Self>() {
             return Err("can't export the settings to the lock module".to_owned());
         }

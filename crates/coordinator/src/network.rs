@@ -91,7 +91,7 @@ impl Network {
         log_lines
     }
 
-    /// Tells the coordinator that a request's client has disconnected before its reply.
+    /// Tells the coordinator that a request's client has stopped waiting for its reply.
     pub(super) fn client_gone(&mut self, number: Number, now: MonotonicMicros) {
         self.coordinator.client_gone(number, now);
         self.exchange(now);

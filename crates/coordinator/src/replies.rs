@@ -44,8 +44,8 @@ fn token_reply(token: Token) -> Reply {
     Reply::unsigned(token.get())
 }
 
-/// Builds the reply to `LOCK.QINFO`: the majority's view of the lock, then each node's. The `ttl` field is in
-/// milliseconds, with the same negative values as `PTTL`.
+/// Builds the reply to `LOCK.QINFO`: the majority's view of the lock, then each node's. The majority's `ttl` is in
+/// milliseconds, or -1 if the lock never expires, or -2 if it is not known to be held.
 fn describe(nodes: &[NodeInfo], faults: &[Option<String>], quorum: Nodes) -> Reply {
     let (state, held) = match state(nodes, quorum) {
         State::Held(lock) => ("held", Some(lock)),

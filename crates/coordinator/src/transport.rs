@@ -30,7 +30,7 @@ impl Tls {
         let mut roots = RootCertStore::empty();
         if ca.is_empty() {
             for certificate in rustls_native_certs::load_native_certs().certs {
-                // A certificate that this library cannot read is not trusted.
+                // Skip system certificates that `rustls` cannot parse.
                 let _ = roots.add(certificate);
             }
         } else {

@@ -12,7 +12,7 @@ pub(crate) struct WaiterLimits {
     pub(crate) max: u64,
     /// The value of `quorum.max-waiters-per-user`.
     pub(crate) max_per_user: u64,
-    /// The part of `maxclients` that waiters may use.
+    /// How many of the `maxclients` connections may be waiters.
     pub(crate) max_blocked: u64,
     taken: HashMap<Number, Rc<[u8]>>,
     by_user: HashMap<Rc<[u8]>, usize>,
@@ -40,7 +40,7 @@ impl WaiterLimits {
         self.taken.insert(number, user);
     }
 
-    /// Stops counting a waiter that has got its reply or disconnected.
+    /// Stops counting a request as a waiter. Does nothing if it was not counted.
     pub(crate) fn leave(&mut self, number: Number) {
         if let Some(user) = self.taken.remove(&number)
             && let Some(count) = self.by_user.get_mut(&user)

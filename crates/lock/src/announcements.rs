@@ -3,8 +3,8 @@
 //! The lease lasts until `span` milliseconds after the request joined the queue. That stays true however late the
 //! message arrives, so the client can safely count from when it first sent the request.
 //!
-//! A client trusts such a message like a reply, so it must not be sent before the grant is in the append-only file
-//! (AOF). The server delays replies until then, but a message could leave sooner, over the cluster bus or with the
+//! A client trusts such a message like a reply, so the grant must be just as durable. The server normally writes the
+//! append-only file (AOF) before it sends replies, but a message could leave sooner, over the cluster bus or with the
 //! pending output of a slow subscriber. So if the AOF is enabled, the module holds the messages back itself.
 
 use crate::fence::Token;
@@ -28,7 +28,7 @@ pub(crate) const CHANNEL_SUFFIX: &[u8] = b"+grant";
 pub(crate) const MAX_TTL_PER_KEEP: u64 = 3;
 
 /// How long the timer waits, in microseconds, before it tries to publish messages that were held back for the AOF.
-/// Without a delay it would fire in the same event loop iteration, before the AOF is written.
+/// Without a delay it could fire in the same event loop iteration, before the AOF is written.
 const RETRY_US: u64 = 20;
 
 type Message = SmallVec<[u8; 64]>;

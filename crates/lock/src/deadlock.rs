@@ -4,9 +4,10 @@
 //! ahead depend on the same holders.) A request that would close a cycle is refused at once, since none of the owners
 //! in the cycle could proceed.
 //!
-//! The graph's nodes are owners, not connections, so an owner should stand for one thread of work. A search follows
-//! only the waiters of the requester's database and ACL user. Applications with another database or user can therefore
-//! reuse owner names, and a `DEADLOCK` error does not reveal what they wait for.
+//! The graph's nodes are owners, not connections, so an owner should stand for one thread of work. From each owner, a
+//! search follows only the requests made in the requester's database and by its ACL user. Applications with another
+//! database or user can therefore reuse owner names for their own locks, and a `DEADLOCK` error does not reveal their
+//! waits for those locks.
 //!
 //! If each owner is one thread of work, there are no false positives. But some deadlocks are missed. For example:
 //!
@@ -102,8 +103,8 @@ pub(super) fn own_cycle(owner: Owner<'_>, lock: &[u8]) -> String {
     format!("{owner} waits for {} held by {owner}", printable(lock))
 }
 
-/// Whether another request may be waiting for a lock that the new waiter's owner holds. If not, no cycle is possible,
-/// and the search can be skipped.
+/// Whether another request may depend on the new waiter's owner releasing a lock. If not, there is no cycle through
+/// other owners, and the search can be skipped. A shared lock counts only if an exclusive request waits for it.
 ///
 /// To stay cheaper than the search, this returns true without checking if it would have to read more than
 /// `MAX_SHARED_CHECKED` shared locks.
@@ -184,8 +185,8 @@ impl<C: Client> Search<'_, C> {
                 .collect(),
             Ok(LockState::Shared(shares)) => {
                 // An exclusive request waits for every holder of a shared lock, and so does any request queued behind
-                // it. Other requests depend on no particular holder, so they add no edges. For example, a `LIMIT`
-                // request can proceed when any one holder releases.
+                // it. Other requests add no edges to the holders. A `LIMIT` request, for example, only needs enough of
+                // them to release, so an edge to a particular one could report a false deadlock.
                 let is_kept = matches!(wait.mode, Mode::Exclusive { .. })
                     || self.table.is_behind_exclusive(&wait.lock, wait.place);
                 if !is_kept {
@@ -196,8 +197,8 @@ impl<C: Client> Search<'_, C> {
                 }
                 let known = self.table.take_sharers(&wait.lock, shares.highest);
                 let sharers = self.waiting_sharers(&wait.lock, known, keys);
-                // If the search ran out of steps, `sharers` was only partly refreshed, and may list owners that have
-                // released the lock. Following those could report a false deadlock.
+                // If the search ran out of steps, `sharers` may be stale, and list owners that have released the lock.
+                // Following those could report a false deadlock.
                 let owners = if self.left > 0 {
                     sharers.owners.clone()
                 } else {
@@ -210,11 +211,11 @@ impl<C: Client> Search<'_, C> {
         }
     }
 
-    /// Finds the holders of a shared lock that are themselves waiting for some lock. `known` is the cached result of
-    /// the previous search.
+    /// Finds the holders of a shared lock that are themselves waiting for some lock, as far as the step budget allows.
+    /// `known` is the cached result of the previous search.
     ///
     /// There are two ways to find them: check every holder of the lock, or check only the owners in `known` and the
-    /// waiters that have arrived since. This uses whichever has fewer entries to check.
+    /// waiters that have arrived since. This prefers whichever has fewer entries to check.
     fn waiting_sharers(
         &mut self,
         lock: &LockName,

@@ -61,7 +61,7 @@ impl Receipt {
     }
 }
 
-/// A hold whose client disconnected before receiving the grant.
+/// A hold whose grant reached no client, for example because the connection closed first.
 #[derive(Debug)]
 pub(super) struct Undelivered {
     pub(super) lock: LockName,
@@ -76,8 +76,8 @@ pub(super) struct Undelivered {
 #[derive(Debug, Default)]
 pub(super) struct InFlight {
     count: usize,
-    /// The token and request id of each grant that a client received by retrying its request while replies were
-    /// pending. The client knows of such a grant, so it must not be undone even if the original reply is never sent.
+    /// The grants that a retry received while `count` was above zero, by token and request id. The client knows of such
+    /// a grant, so it must not be undone even if the original reply is never sent.
     repeated: Vec<(Token, RequestIdBuf)>,
 }
 

@@ -1,15 +1,16 @@
-//! Fencing tokens: each grant gets a number that is higher than that of every earlier grant of the lock.
+//! Fencing tokens: numbers that rise with each grant of a lock.
 //!
 //! Tokens come from a hybrid logical clock: `token = max(Unix time in microseconds, highest token minted or seen + 1)`.
-//! That needs one integer per server, and no key that outlives its lock. Because they follow the clock, tokens keep
-//! rising across restarts, failovers and lost writes.
+//! That needs one integer per server, and no key that outlives its lock. Because they follow the clock, tokens normally
+//! keep rising across restarts, failovers and lost writes.
 //!
-//! A [quorum node](Fence::mint_from) also tracks the highest token per lock. A coordinator proposes one token to all
-//! nodes, and each node raises it if it is too low. With only a server-wide value, traffic on other locks would make
-//! most proposals from a slightly slow clock too low, and the nodes would rarely agree on the first try.
+//! A [quorum node](Fence::mint_from) also tracks the highest token per lock, in hash buckets. A coordinator proposes
+//! one token to all nodes, and each node raises it if it is too low. With only a server-wide value, traffic on other
+//! locks would make most proposals from a slightly slow clock too low, and the nodes would rarely agree on the first
+//! try.
 //!
-//! A token can still fall if one server frees a lock, and another whose clock is behind grants it before that clock has
-//! caught up. See `docs/contributing/design/locks.md`.
+//! A token can still fall after a restart or failover, if the server's clock is behind the lock's previous token. See
+//! `docs/contributing/design/locks.md`.
 
 use super::name::Lock;
 use super::time::{UnixMicros, UnixMillis};
@@ -61,7 +62,7 @@ pub struct Fence {
     highest: u64,
     /// The highest token that `voted` has recorded.
     highest_voted: u64,
-    /// The highest token of each lock. It is created on first use, and only quorum nodes use it.
+    /// The highest tokens, by key hash. Only quorum nodes need this, so it is created on first use.
     by_lock: Option<ByLock>,
 }
 
@@ -75,7 +76,7 @@ struct ByLock {
     floor: u64,
 }
 
-/// The number of buckets, large enough that locks in use at the same time rarely collide.
+/// The number of buckets. More buckets mean fewer collisions between locks, but more memory.
 const NUMBERS: u64 = 4_096;
 
 impl ByLock {
@@ -137,8 +138,8 @@ impl Fence {
         self.highest_voted
     }
 
-    /// Makes all later grants to quorum coordinators use tokens above `highest`, which is the upper bound on tokens
-    /// that this node saved before it restarted.
+    /// Makes all later tokens from `mint_from` exceed `highest`, the upper bound that this node saved before it
+    /// restarted.
     pub fn vote_above(&mut self, highest: u64) {
         if highest > 0 {
             let by_lock = self.by_lock();
@@ -162,8 +163,8 @@ impl Fence {
         }
     }
 
-    /// Makes all later tokens exceed `now`. A quorum node calls this if it may have forgotten its earlier tokens.
-    /// Otherwise it could accept a lower token from a coordinator whose clock is behind.
+    /// Makes all later tokens exceed `now`. A quorum node that may have forgotten its earlier tokens calls this, so
+    /// that it does not accept a low token from a coordinator whose clock is behind.
     pub fn begin(&mut self, now: UnixMicros) {
         self.highest = self.highest.max(now.0);
         if let Some(by_lock) = &mut self.by_lock {

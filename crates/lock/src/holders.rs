@@ -66,7 +66,7 @@ pub(super) struct Holders {
 }
 
 impl Holders {
-    /// Whether an owner holds a contended lock exclusively.
+    /// Whether `owner` is cached as the exclusive holder of any contended lock.
     pub(super) fn has(&self, owner: &OwnerBuf) -> bool {
         self.exclusive.contains_key(owner)
     }

@@ -12,7 +12,7 @@ use super::watchdog::ClientId;
 /// An event on a lock, published as a keyspace notification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockEvent {
-    /// The lock was granted without waiting.
+    /// The lock was granted directly, rather than handed over to a waiter.
     Acquired,
     /// The owner re-entered the lock.
     Reentered,
@@ -88,7 +88,7 @@ pub trait Keyspace {
     /// Emits `event`, and logs that the watchdog has stopped renewing a lease.
     fn watch_ended(&mut self, lock: Lock<'_>, owner: Owner<'_>, event: LockEvent);
 
-    /// Closes a connection whose leases cannot be renewed any more, and logs the reason.
+    /// Closes a connection to tell its client that a `WATCHDOG` lease is no longer renewed, and logs the reason.
     fn disconnect(&mut self, client: ClientId, reason: &str);
 
     /// Emits a keyspace notification for a lock.

@@ -46,7 +46,7 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// Deletes expired keys and shares, as a server would. Setting the clock back does not restore them.
+    /// Deletes expired keys and shares. Setting the clock back does not restore them.
     pub fn expire(&mut self, now: UnixMillis) {
         self.keys.retain(|_, value| match value {
             Value::Text(_, deadline) => deadline.is_none_or(|deadline| !deadline.has_expired(now)),

@@ -1,8 +1,8 @@
 //! The quiet time: if `lock.max-ttl` is set, a server that may have lost locks pauses grants until their leases have
 //! expired.
 //!
-//! Grants can also be paused after a stall, in which the process did not run for over 2 seconds. A failover may have
-//! replaced the primary meanwhile, so it needs time to check that its replicas still follow it.
+//! Grants can also be paused after a stall, in which the server's cron did not run for over 2 seconds. The primary may
+//! have been replaced meanwhile, and needs time to check that its replicas still follow it.
 //!
 //! The quiet time runs on this server's monotonic clock, but the leases ran on other clocks. So it is extended by 1 %
 //! for clock drift, and by 2 ms for the precision of leases.
@@ -175,7 +175,7 @@ pub(crate) fn with_drift(ms: u64) -> u64 {
 pub struct MaxTtl {
     /// The current limit, or 0 for no limit.
     ms: u64,
-    /// The highest of the recently lowered limits, and the time by which the leases granted under them have expired.
+    /// The highest earlier limit, recorded when the setting is lowered, and the time until which it is remembered.
     former: Option<(u64, MonotonicMillis)>,
 }
 
@@ -210,7 +210,7 @@ impl MaxTtl {
         }
     }
 
-    /// An upper bound on the TTL of current leases, in milliseconds, or 0 if there is no limit now. It allows for a
+    /// The longest TTL to assume for current leases, in milliseconds, or 0 if there is no limit now. It allows for a
     /// recently lowered limit, but not for leases that were granted while there was no limit.
     pub fn longest(self, now: MonotonicMillis) -> u64 {
         match self.former(now) {

@@ -117,7 +117,7 @@ impl From<RequestId<'_>> for RequestIdBuf {
     }
 }
 
-/// The parsed value of an exclusive lock's key.
+/// The parsed form of the string that this module stores for an exclusive lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
     pub token: Token,

@@ -14,8 +14,8 @@ pub struct Stats {
     pub reentries: u64,
     /// Retries of an acquire that was already granted, or of a release that was already processed.
     pub repetitions: u64,
-    /// Acquires that found the lock busy and could not wait, or whose `TOKEN` matched no hold. A withdrawal with
-    /// `QUEUE 0` is not counted.
+    /// Acquires that got a nil reply at once, because the lock was busy or their `TOKEN` matched no hold. A withdrawal
+    /// with `QUEUE 0` is not counted.
     pub refusals: u64,
     /// Holds released on request, including quorum votes that a coordinator undid.
     pub releases: u64,
@@ -82,7 +82,7 @@ impl WaitTimes {
             .map_or(0, |histogram| histogram.value_at_percentile(percent))
     }
 
-    /// The longest waiting time.
+    /// The longest waiting time, to the histogram's precision. 0 if no wait has been recorded.
     pub fn max(&self) -> u64 {
         self.0.as_ref().map_or(0, Histogram::max)
     }

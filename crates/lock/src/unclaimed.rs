@@ -41,8 +41,8 @@ pub(crate) struct Provisional {
     pub(crate) lease: Option<Deadline>,
     /// The time by which the client must retry. The entry expires then.
     pub(crate) until: MonotonicMillis,
-    /// The request and its former queue position. Set only if the lease ends before `until`, so that a retry which
-    /// arrives in between gets that position back.
+    /// The request and its former queue position, which a retry gets back if the lease has already expired. Set only if
+    /// the lease ends before `until`.
     pub(crate) capped: Option<(PlaceId, Rank)>,
 }
 

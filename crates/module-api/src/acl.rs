@@ -13,8 +13,8 @@ impl Context<'_> {
     /// happen when another module calls the command. The server applies no ACL rules to such a call.
     pub fn with_user<R>(self, look: impl FnOnce(&[u8]) -> R) -> R {
         // SAFETY: the context is valid and has no automatic memory management, so we own the returned string.
-        // `GetCurrentUserName` dereferences the user unchecked (redis#13619), so it is called only if the client has a
-        // user.
+        // `GetCurrentUserName` dereferences the user unchecked (redis#13619), so `internal_client_has_user` guards the
+        // call. Before Redis 7.0.6, that check assumes that there is a user whenever a script is running.
         let name = unsafe {
             let mut name = api!(RedisModule_GetClientUserNameById(
                 self.as_raw(),

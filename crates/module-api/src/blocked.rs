@@ -148,8 +148,9 @@ unsafe extern "C" fn on_disconnect<M: Module>(
     });
 }
 
-/// Tells the module that a blocked client has stopped waiting, and returns the reply for `on_unblock` to send. This can
-/// also happen after `Blocked::reply`, because the server sends that reply later.
+/// Tells the module that a blocked client has stopped waiting, and returns the reply for `on_unblock` to send.
+///
+/// A client can stop waiting even after `Blocked::reply`, because the server does not unblock it at once.
 fn leave<M: Module>(ctx: Context<'_>, handle: *mut raw::RedisModuleBlockedClient) -> Reply {
     with_state::<M, _>(|shared| {
         let reply = shared.module.on_client_gone(Handle(handle as usize));
@@ -163,8 +164,8 @@ fn leave<M: Module>(ctx: Context<'_>, handle: *mut raw::RedisModuleBlockedClient
 /// calls it whether or not the reply was sent.
 unsafe extern "C" fn on_free<M: Module>(ctx: *mut raw::RedisModuleCtx, data: *mut c_void) {
     guard(|| {
-        // SAFETY: `data` is the box that `unblock` leaked, and the server passes it here once, after any `on_reply`.
-        // The context is valid until this function returns.
+        // SAFETY: the server skips this callback for a null `data`, so it is the box that `unblock` leaked. The server
+        // passes it here once, after any `on_reply`. The context is valid until this function returns.
         let (ctx, sent) = unsafe {
             (
                 Context::from_raw(ctx)?,

@@ -52,7 +52,8 @@ impl Context<'_> {
         self.try_setting(name).unwrap_or_default()
     }
 
-    /// A setting of the server. `None` if there is no such setting, or if `CONFIG` is disabled or renamed.
+    /// Reads a server setting. Returns `None` if it is unavailable, for example because there is no such setting, or
+    /// because `CONFIG` is disabled or renamed.
     pub fn try_setting(self, name: &str) -> Option<String> {
         let answer = call(self, c"CONFIG", c"", &[b"GET", name.as_bytes()]);
         String::from_utf8(answer.items().get(1)?.text().to_vec()).ok()

@@ -10,7 +10,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// counted from the system clock would then expire immediately. So this returns the later of the two times, if the
 /// server exposes its cached time.
 pub fn wall_clock() -> u64 {
-    // SAFETY: the server set these function pointers at load time, and they take no arguments.
+    // SAFETY: these pointers are written only at load time. The functions are called only if both exist, and take no
+    // arguments.
     let from_server = unsafe {
         let functions = raw::RedisModule_Microseconds.zip(raw::RedisModule_CachedMicroseconds);
         functions.map(|(now, seen)| now().max(seen()).cast_unsigned())

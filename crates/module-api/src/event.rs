@@ -34,7 +34,7 @@ pub enum Topic {
     Keys,
     /// The start and end of loading an RDB or AOF.
     Loading,
-    /// Another module being loaded.
+    /// Modules being loaded.
     Modules,
     /// This replica's link to its primary.
     PrimaryLink,
@@ -44,8 +44,8 @@ pub enum Topic {
     Role,
     /// `CONFIG SET`.
     Settings,
-    /// Slots being removed from this node after an atomic slot migration, since Redis 8.4. The server sends no event
-    /// for the individual keys in those slots.
+    /// Slots being removed from this node after an atomic slot migration, since Redis 8.4. The server may drop their
+    /// keys without sending an event for each one.
     Slots,
     /// `SWAPDB`.
     Swaps,

@@ -46,7 +46,7 @@ impl<M: Module> EventLoop<M> {
             ));
         }
         if !writes {
-            // SAFETY: removing a descriptor that is not registered is a no-op.
+            // SAFETY: removing an event that is not registered is a no-op.
             unsafe { api!(RedisModule_EventLoopDel(fd, WRITABLE)) };
         }
         Ok(())

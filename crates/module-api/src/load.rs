@@ -112,8 +112,8 @@ fn clean_up<M: Module>() {
     remove_hook();
 }
 
-/// Implements `RedisModule_OnUnload`. The server itself refuses to unload while clients are blocked or timers are
-/// pending.
+/// Implements `RedisModule_OnUnload`. The server itself refuses to unload a module that has blocked clients or pending
+/// timers.
 ///
 /// # Safety
 /// Only the server may call this.
@@ -161,7 +161,7 @@ fn load<M: Module>(ctx: Context<'_>, mut args: Args<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// The server's version. Valkey reports the Redis version that it is compatible with.
+/// The server's version, as `major.minor.patch`.
 fn server_version() -> String {
     // SAFETY: the server set this function pointer at load time, and it takes no arguments.
     let version = unsafe { raw::RedisModule_GetServerVersion.map_or(0, |version| version()) };

@@ -48,8 +48,10 @@ pub trait Module: Default + Stated {
         true
     }
 
-    /// Returns when the timer should next fire. It is called after each of the module's commands, and after events that
-    /// may have scheduled work, so a module can also start its event subscriptions here.
+    /// Returns when the timer should next fire.
+    ///
+    /// This method runs after each of the module's commands, and after events that may have scheduled work. That also
+    /// makes it a good place to start event subscriptions.
     fn next_wakeup(&mut self, ctx: Context<'_>) -> Wakeup;
 
     /// Runs the work that is due when the timer fires. Returns false if some work must wait because the server refuses
@@ -69,8 +71,8 @@ pub trait Module: Default + Stated {
     /// [`SyncRequests`](crate::SyncRequests).
     fn on_sync_request(&mut self, _id: &[u8], _offset: &[u8]) {}
 
-    /// Called for each incoming command while a [`Filter`](crate::Filter) is listening, except while a script, a
-    /// transaction, or another method of this module is running.
+    /// Called for each incoming command while a [`Filter`](crate::Filter) is listening. It is not called from inside a
+    /// script, a running transaction, or another method of this module.
     fn on_command(&mut self, _command: Incoming<'_>) {}
 
     /// Called when a descriptor registered with [`EventLoop::watch`](crate::EventLoop::watch) is ready.

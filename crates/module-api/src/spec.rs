@@ -26,8 +26,8 @@ pub struct Spec {
 /// Which arguments of a command are keys, and how it accesses them.
 ///
 /// Do not declare keys with the `getkeys-api` command flag: newer servers with I/O threads then call the module off the
-/// main thread, and crash. Without that flag a cluster checks only the first key's slot, so a command must check the
-/// slots of its other keys itself.
+/// main thread, and crash. Without that flag a cluster checks only the first key of a `numkeys` command, so the command
+/// must check the slots of its other keys itself.
 #[derive(Clone, Copy)]
 pub enum KeySpec {
     None,
@@ -42,7 +42,7 @@ pub enum KeySpec {
 /// The kind of access that a command declares for its keys.
 #[derive(Clone, Copy)]
 pub enum KeyUse {
-    /// Only reads the key.
+    /// Declares read-only access to the key.
     Read,
     /// Creates or changes the key.
     Insert,
@@ -258,7 +258,7 @@ pub(crate) fn register(
     if created != OK {
         return Err(failed("the registration"));
     }
-    // SAFETY: the command was created just now, in this context.
+    // SAFETY: this is the context in which the command was just created, and the name is NUL-terminated.
     let command = unsafe { api!(RedisModule_GetCommand(ctx.as_raw(), spec.name.as_ptr())) };
     if command.is_null() {
         return Err(failed("the registration"));
@@ -276,8 +276,8 @@ fn describe(command: *mut raw::RedisModuleCommand, spec: &Spec, since: &CStr) ->
         sizeof_arg: size_of::<raw::RedisModuleCommandArg>(),
     };
     let mut keys = key_specs(spec.keys);
-    // SAFETY: these are structs of integers and pointers. Zeroes are valid in all of them, and an
-    // element of zeroes is how the server knows the end of a list.
+    // SAFETY: a key spec contains only integers, pointers and unions of them, so all zeroes is a valid value. The
+    // server takes a zeroed element as the end of the list.
     keys.push(unsafe { std::mem::zeroed() });
     let mut nested = Vec::new();
     let mut args = arg_tree(spec.args, &mut nested);

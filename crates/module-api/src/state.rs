@@ -15,7 +15,7 @@ pub struct State<M: Module>(MainThread<RefCell<Shared<M>>>);
 pub(crate) struct Shared<M: Module> {
     pub(crate) module: M,
     pub(crate) timer: Timer<M>,
-    /// Set when a flush leaves notifications queued, so that the timer fires to send them.
+    /// Set when `notifications::flush` leaves some notifications queued, so that the timer fires to send them.
     pub(crate) has_notifications: bool,
     /// Keeps the last string returned by a setting's getter alive, so that the caller can read it.
     pub(crate) shown_setting: Option<OwnedStr>,

@@ -87,8 +87,8 @@ impl Armed {
 const OVERDUE_US: u64 = 50_000;
 
 impl<M: Module> Timer<M> {
-    /// Schedules the timer for `wakeup`. While writes are paused or refused, the delay is at least `POLL_US`. A timer
-    /// that is due earlier is left running, since its callback schedules the next one.
+    /// Schedules the timer for `wakeup`. The delay is at least `POLL_US` if writes are paused, or if `on_timer` has
+    /// just found them refused. A timer that is due earlier is left running, since its callback schedules the next one.
     pub(crate) fn set(&mut self, ctx: Context<'_>, wakeup: Wakeup) {
         if wakeup != self.set_for {
             self.arm(ctx, wakeup);
@@ -102,7 +102,8 @@ impl<M: Module> Timer<M> {
         if wakeup == Wakeup::default()
             && let Some(armed) = self.armed.take()
         {
-            // Leave the precise timer running: stopping it costs more than one spurious wake-up.
+            // Stop only the server timer. Leaving the precise timer running saves a system call here, and causes at
+            // most one spurious wake-up.
             armed.stop(ctx);
             self.are_writes_refused = false;
         }
@@ -118,8 +119,8 @@ impl<M: Module> Timer<M> {
         let by_monotonic = wakeup.monotonic.map(|at| at.saturating_sub(now));
         let first = by_wall.into_iter().chain(by_monotonic).min();
         let wait = first.filter(|_| !wakeup.at_once).unwrap_or(0);
-        // While writes are paused or refused, due work cannot be done, and no event reports when that ends. So the
-        // timer polls, and waits at least `POLL_US` each time to avoid a busy loop.
+        // While writes are paused or refused, work that needs a write stays due. No event reports when writes resume,
+        // so the timer polls, and waits at least `POLL_US` each time to avoid a busy loop.
         let least = if self.are_writes_refused || ctx.is_paused() {
             POLL_US
         } else {

@@ -127,7 +127,7 @@ impl Health {
         self.known.iter().all(|known| known.status.is_some())
     }
 
-    /// The clocks of the nodes that vote.
+    /// The clock readings that voting nodes have reported.
     pub fn clocks(&self) -> Vec<Reading> {
         let clock = |known: &Known| match known.status {
             Some(Status::Votes { clock, .. }) if !known.is_faulty => Some(clock),
@@ -224,7 +224,7 @@ impl Health {
         self.nodes.count() - nodes.count() >= self.nodes.majority()
     }
 
-    /// Whether the last message to the node got no reply in time, because of a timeout or a broken connection.
+    /// Whether the last recorded message to the node got no reply in time, because of a timeout or a broken connection.
     pub fn is_late(&self, node: usize) -> bool {
         let known = self.known.get(node);
         known.is_some_and(|known| known.contact == Contact::Late)

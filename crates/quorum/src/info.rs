@@ -9,7 +9,7 @@ use std::time::Duration;
 pub struct NodeInfo {
     pub address: String,
     pub latency: Duration,
-    /// The latency of the node's last slow vote, if it still counts as slow.
+    /// The latency of the last slow vote, if the node still counts as slow.
     pub slow_vote: Option<Duration>,
     pub lock: Result<LockInfo, String>,
 }

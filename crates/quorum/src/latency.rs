@@ -3,7 +3,7 @@
 
 use lock::time::MonotonicMicros;
 
-/// How long after its start a round stops waiting for overdue replies, in microseconds. A longer node timeout takes
+/// The longest that a round waits for overdue replies, in microseconds from its start. A longer node timeout takes
 /// precedence. The value is just under the two-second timeout of the client packages, so that they receive `NOQUORUM`
 /// with its cause instead of timing out.
 pub const LONGEST_WAIT: u64 = 1_900_000;
@@ -18,7 +18,7 @@ const REMEMBERED_FOR: u64 = 60_000_000;
 pub struct Latency {
     /// The time from which the node's silence is measured: its last recorded reply, or else its first timeout.
     heard: Option<MonotonicMicros>,
-    /// Whether the last recorded reply took longer than [`LONGEST_WAIT`].
+    /// Whether the last recorded reply missed the node timeout and took longer than [`LONGEST_WAIT`].
     is_too_slow: bool,
     slow_vote: Option<SlowVote>,
 }
@@ -38,7 +38,7 @@ impl Latency {
         self.is_too_slow = took.is_some_and(|took| took > LONGEST_WAIT);
     }
 
-    /// Records a timeout. Until a reply is recorded, the node's silence is measured from its first timeout.
+    /// Records a timeout. If no reply has ever been recorded, the node's silence is measured from its first timeout.
     pub fn missed(&mut self, now: MonotonicMicros) {
         self.heard.get_or_insert(now);
     }

@@ -19,7 +19,7 @@ pub struct ReplyTimeout {
     /// The nodes that were slow, or whose last message got no reply in time, as of the start of the round.
     late: NodeSet,
     replied: NodeSet,
-    /// The time at which the replies first formed a majority, if they have.
+    /// When the nodes that have agreed or refused first formed a majority. `None` until then.
     majority_at: Option<MonotonicMicros>,
 }
 
@@ -57,9 +57,8 @@ impl ReplyTimeout {
         let after =
             |moment: MonotonicMicros, micros| MonotonicMicros(moment.0.saturating_add(micros));
         let longest = after(self.start, LONGEST_WAIT);
-        // Decide whether to keep waiting for a slow node after a majority has replied. That majority may include a node
-        // that lacks the lock, and refuses quickly because it needs no fsync. A renewal may then depend on the reply of
-        // a slow node that has the lock.
+        // A slow node may still be needed after a majority has replied. For example, a node without the lock refuses a
+        // renewal quickly, since it has nothing to fsync. The outcome may then depend on a slow node that has the lock.
         let is_needed = match stake {
             Stake::Nothing => false,
             Stake::Reply => health.is_in_slow_majority(node, now),

@@ -17,7 +17,7 @@ use std::time::Duration;
 /// After this many rounds, a request retries only if a node has notified it and the lock is free on a majority.
 const ROUNDS: u8 = 8;
 
-/// The hard limit on the rounds of one request.
+/// The hard limit on the rounds of one non-blocking acquire.
 const MOST_ROUNDS: u8 = 12;
 
 /// The tie-breaking state of a non-blocking acquire.
@@ -53,7 +53,7 @@ impl Tie {
         };
     }
 
-    /// Whether the latest round is a retry. Only a retry's `VOTE` asks the nodes to queue the request.
+    /// Whether the latest round is a retry. A non-blocking acquire asks the nodes to queue it only when it retries.
     pub fn is_repeated(&self) -> bool {
         self.rounds > 1
     }
@@ -68,8 +68,8 @@ impl Tie {
         }
     }
 
-    /// Whether the request may be in the queue of `node`. A node that refuses the first round's `VOTE` does not queue
-    /// the request until it retries.
+    /// Whether the request may be in the queue of `node`. In the first round, a node that refuses the `VOTE` does not
+    /// queue the request.
     pub fn may_have_place(&self, node: usize) -> bool {
         self.is_repeated() || !self.refused.contains(node)
     }

@@ -9,10 +9,10 @@ use crate::round::{NodeReply, NodeSet, Nodes};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Turn {
     pub(super) free: NodeSet,
-    /// Whether `notified` or `withdrawn` was called since the latest round began. If not, an immediate retry would
-    /// probably fail again.
+    /// Whether a node has notified the waiter since its latest round began, or that round was withdrawn. If not, an
+    /// immediate retry would probably fail again.
     pub(super) is_notified: bool,
-    /// Whether `replied` has recorded a grant, in this round or an earlier one.
+    /// Whether a node has voted for the waiter, in this round or an earlier one.
     had_vote: bool,
 }
 
@@ -22,12 +22,14 @@ impl Turn {
         self.is_notified = false;
     }
 
-    /// Returns the nodes on which the lock is free, if they are a non-empty minority. Another client then probably
-    /// holds the lock, and its next renewal will restore its hold on these nodes. A vote for this waiter would keep the
-    /// hold from being restored, so the caller undoes the waiter's votes on these nodes at once.
+    /// Returns the nodes on which the caller should undo this waiter's votes at once.
     ///
-    /// Returns `None` until some node has voted for this request in a failed round. Before that, a minority usually
-    /// just means that the lock was released, and a nearby node's notification arrived before the others.
+    /// If the lock is free on only a minority, another client probably holds it. That client's next renewal would
+    /// restore its hold on the free nodes, but a vote for this waiter would prevent that.
+    ///
+    /// Returns `None` unless the free nodes are a non-empty minority, and some node has already voted for this request.
+    /// Before such a vote, a minority usually means that the lock was just released, and the other nodes' notifications
+    /// are still on their way.
     pub fn free_minority(&self, nodes: Nodes) -> Option<NodeSet> {
         let is_minority = (1..nodes.majority()).contains(&self.free.count());
         (self.had_vote && is_minority).then_some(self.free)

@@ -17,7 +17,7 @@ pub fn take(node: &Server, owner: &str) -> i64 {
     token(&ask(node, owner))
 }
 
-/// Extracts the token from a successful `LOCK.QACQUIRE` reply. Panics on any other reply.
+/// Extracts the token from a `[token, validity]` reply to `LOCK.QACQUIRE`. Panics on any other reply.
 pub fn token(grant: &Reply) -> i64 {
     match grant {
         Reply::Array(items) if items.len() == 2 && items[1].as_int() > 0 => items[0].as_int(),

@@ -20,8 +20,8 @@ impl ReplicationStream {
     /// Syncs with `server` and discards the snapshot, so that only later commands are seen.
     pub(super) fn of(server: &Server) -> Self {
         let mut connection = server.raw();
-        // Use `SYNC` rather than `PSYNC`, because it is simpler to fake: the server sends an RDB file whose length is
-        // given up front, and expects no acknowledgements.
+        // Use `SYNC` rather than `PSYNC`, so that the server expects no acknowledgements. We do not send
+        // `REPLCONF capa eof`, so the RDB file's length is given up front.
         connection.send("SYNC");
         skip_rdb(connection.reader()).expect("a full synchronisation");
         Self {

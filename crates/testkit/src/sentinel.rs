@@ -164,7 +164,7 @@ impl Sentinel {
     /// Starts a Sentinel with short polling periods, to speed up failovers.
     ///
     /// `PUBLISH-PERIOD` is kept longer than the others. A Sentinel that sees a promoted replica waits four such periods
-    /// to hear of the failover from the other Sentinels. If it hears nothing in that time, it demotes the new primary.
+    /// to hear of the failover from the other Sentinels. If it hears nothing, it may demote the new primary.
     fn start(flavour: Flavour, primary: u16) -> Self {
         // Retry, since another process can take a free port before the Sentinel binds it.
         let started = iter::repeat_with(|| Self::try_start(flavour, primary))

@@ -1,6 +1,7 @@
-//! `LOCK.NODE message key owner [arg ...]`: the messages from a quorum's coordinators to its nodes, one per file.
+//! `LOCK.NODE message key owner [arg ...]`: the messages from a quorum's coordinators to its nodes.
 //!
 //! They share one command, so one ACL permission covers them all. The key, if any, directly follows the message's name.
+//! Each message is handled in its own submodule.
 
 pub(crate) mod end;
 pub(crate) mod extend;

@@ -26,7 +26,7 @@ fn outwait_a_millisecond() {
     wait_until("a lease of 1 ms to expire", || unix_millis() > begun + 1);
 }
 
-/// Unusual keys and owner names, of kinds that have caused bugs in other lock libraries.
+/// Unusual keys and owner names. Some are of kinds that have caused bugs in other lock libraries.
 const ODD_NAMES: [&[u8]; 16] = [
     b"a{b",
     b"a}b{",
@@ -160,7 +160,7 @@ on_every_server! {
     }
 
     /// Re-entering a lock returns the same token. Redisson's fenced lock increments its token on re-entry instead,
-    /// which causes the writes of the outer scope to be rejected.
+    /// which can cause later writes of the outer scope to be rejected.
     fn a_re_entry_keeps_the_token(flavour) {
         let server = Server::start(flavour);
         let token = acquire(&server, "k");

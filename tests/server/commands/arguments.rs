@@ -196,8 +196,8 @@ fn rows_for<'v>(place: &str, values: &[(&'v [u8], &'v str)]) -> Vec<Row> {
         .collect()
 }
 
-/// Builds test cases by appending `option` and an invalid value to each command that accepts the option. `values` pairs
-/// each value with its expected error.
+/// Builds test cases by appending `option` and an invalid value to each entry of `COMMANDS` that lists the option.
+/// `values` pairs each value with its expected error.
 fn rows_for_option(option: &str, values: &[(&[u8], &str)]) -> Vec<Row> {
     let has_it = |command: &&Command| {
         command

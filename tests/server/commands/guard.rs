@@ -344,7 +344,7 @@ on_every_server! {
     }
 }
 
-/// Commands that a guard refuses: they may block, act on the connection, or are not allowed in scripts.
+/// Commands that a guard refuses, such as those that may block, are in `@connection`, or are not allowed in scripts.
 const REFUSED: [&str; 84] = [
     "BLPOP {lock}list 0",
     "BRPOP {lock}list 0",
@@ -1278,7 +1278,7 @@ on_every_server! {
         let token = take(&server, "lock");
         server.call("SET {lock}k v");
         // Create `witness`, which records side effects, before lowering `maxmemory`. It subscribes to keyspace events,
-        // and newer servers refuse subscriptions when they are out of memory.
+        // and some servers refuse subscriptions when they are out of memory.
         let mut witness = server.witness();
         assert_eq!(server.call("CONFIG SET maxmemory-policy noeviction maxmemory 1"), "OK");
         for command in ["SET {lock}x v", "LPUSH {lock}x v", "SET lock x", "APPEND {lock}k x"] {

@@ -68,7 +68,6 @@ fn first_client(server: &Server, key: &str) -> i64 {
     queue.items()[0].field("client-id").as_int()
 }
 
-/// An array reply of integers.
 fn numbers(numbers: impl IntoIterator<Item = i64>) -> Reply {
     Reply::Array(numbers.into_iter().map(Reply::Int).collect())
 }

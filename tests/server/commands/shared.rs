@@ -215,7 +215,7 @@ on_every_server! {
         assert_eq!(holders(&server, "k"), [b"a"]);
     }
 
-    /// An expired permit makes room for exactly one new holder, and leaves no member in the sorted set. In
+    /// An expired permit makes room for exactly one new holder, and a later request removes it from the sorted set. In
     /// redisson#2045, a crashed client's permit was never freed. In redisson#2444, an expired semaphore left a key
     /// behind.
     fn a_permit_that_expired_frees_its_place_and_no_other(flavour) {

@@ -42,8 +42,8 @@ on_every_server! {
         assert_line("This server grants no locks now: it is a replica");
     }
 
-    /// A coordinator recognizes these two errors by their first words. In reply to its status probe, they mean that the
-    /// node is reachable but `LOCK.NODE STATUS` is unavailable.
+    /// A coordinator matches the prefixes `ERR ttl ` and `ERR wrong number of arguments`. In reply to its status probe,
+    /// they mean that the node is reachable but `LOCK.NODE STATUS` is unavailable.
     fn a_node_rejects_probes_with_known_errors(flavour) {
         let server = Server::start(flavour);
         assert_says(&server.call("LOCK.QEXTEND k a 0"), "ERR", "ERR ttl ");

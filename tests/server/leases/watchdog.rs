@@ -139,7 +139,7 @@ const LENGTHENINGS: [(&str, &str); 4] = [
     ("persist", "PERSIST persist"),
 ];
 
-/// Ways to run a command with the keys `k` and `r` from a script.
+/// Ways to run a script.
 const SCRIPTS: [&str; 4] = ["EVAL", "EVALSHA", "FCALL", "EVAL in MULTI"];
 
 on_every_server! {
@@ -337,8 +337,8 @@ on_every_server! {
         assert_eq!((watchdogs(&server), lost(&server)), (0, 0));
     }
 
-    /// The watchdog stops renewing after `lock.watchdog-max-hold`. In RedLock.net#68, a hung client extended its lock
-    /// for ever.
+    /// The watchdog stops renewing after `lock.watchdog-max-hold`. Without that limit, a hung client could keep its
+    /// lock forever (RedLock.net#68).
     fn a_hold_is_renewed_for_as_long_as_the_server_allows_at_most(flavour) {
         let server = Server::start(flavour);
         let mut events = server.events();

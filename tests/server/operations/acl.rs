@@ -230,7 +230,7 @@ fn monitored(server: &Server, monitor: &mut Raw) -> String {
 fn slow_commands(server: &Server) -> String {
     let mut shown = vec![server.call("SLOWLOG GET -1")];
     for kind in ["slow", "large-request", "large-reply"] {
-        // Servers with `COMMANDLOG` record slow commands there.
+        // A server without `COMMANDLOG` replies with an error, which is harmless here.
         shown.push(server.call(("COMMANDLOG", "GET", -1, kind)));
     }
     format!("{shown:?}")
@@ -261,7 +261,7 @@ on_every_server! {
             node.call(("ACL", "SETUSER", "coordinator", "on", format!(">{SECRET}"), "~*", "+@all"));
         }
         // Wait until the coordinator has logged in to all three nodes. Two would be enough for a grant, but the test
-        // needs the vote request to appear in every node's slow log.
+        // checks the coordinator's commands in every node's slow log.
         wait_until("the logins", || {
             *quorum[0].call("LOCK.QINFO k").field("reachable") == 3
         });

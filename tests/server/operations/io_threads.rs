@@ -4,13 +4,12 @@ use std::thread;
 
 use testkit::{Flavour, Server, on_every_server, wait_until};
 
-/// Starts a server with I/O threads, configured so that newer versions extract a command's keys on those threads. Redis
-/// 8.4 and later do so in standalone mode. Other servers are started in cluster mode, where they need the keys to find
-/// the command's slot.
+/// Starts a server whose I/O threads extract each command's keys, if its version supports that. Redis 8.4 and later do
+/// it even in standalone mode. Other servers are started in cluster mode, which needs the keys to compute the slot.
 pub(crate) fn with_io_threads(flavour: Flavour) -> Server {
     let mut builder = Server::build(flavour).config("io-threads", "4");
     if !flavour.is_redis() {
-        // Use the I/O threads even with few connections.
+        // Make Valkey 8.0 to 9.0 use the I/O threads even with few connections.
         builder = builder.config("events-per-io-thread", "0");
     }
     if flavour.at_least("redis-8.4") {

@@ -345,7 +345,7 @@ on_every_server! {
         }
         let deadline = server.deadline("plain");
         assert_eq!(stream.writes(&server), [format!("PEXPIREAT plain {deadline}").as_str()]);
-        // The panics left the locks and the queue of `held` intact. `plain` is skipped because the test renewed it.
+        // The locks are unchanged, and `held` still has its waiter. `plain` is skipped because the test renewed it.
         for key in ["held", "twice", "hash"] {
             assert_eq!(server.snapshot().get(0, key), stored.get(0, key), "{key}");
         }

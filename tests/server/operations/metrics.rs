@@ -514,7 +514,7 @@ fn messages(subscriber: &mut Raw) -> Vec<(String, String)> {
     std::iter::from_fn(read).collect()
 }
 
-/// The number of eviction warnings in the log.
+/// The number of logged warnings that `maxmemory-policy` can evict locks.
 fn warnings(server: &Server) -> usize {
     let log = server.log();
     log.matches("redis-lock: maxmemory-policy can evict locks")

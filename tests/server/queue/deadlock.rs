@@ -13,7 +13,6 @@ fn queue_full(limit: &str) -> Reply {
     Reply::Error(format!("QUEUEFULL too many waiters ({limit} reached)"))
 }
 
-/// Opens a connection and selects `database`.
 fn connect(server: &Server, database: u32) -> Raw {
     let mut client = server.raw();
     assert_eq!(client.call(format!("SELECT {database}")), "OK");
@@ -73,7 +72,7 @@ on_every_server! {
         let waiting = [
             waiter(&server, "LOCK.ACQUIRE y a 600000 BLOCK 0"),
             waiter(&server, "LOCK.ACQUIRE z b 600000 BLOCK 0"),
-            // `d` and `e` wait for locks in the cycle but hold none, so the error must not name them.
+            // `d` and `e` wait for locks in the cycle but are not part of it, so the error must not name them.
             waiter(&server, "LOCK.ACQUIRE z d 600000 BLOCK 0"),
             waiter(&server, "LOCK.ACQUIRE x e 600000 BLOCK 0"),
         ];

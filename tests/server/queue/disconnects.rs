@@ -107,8 +107,8 @@ fn waits(server: &Server, width: u64, rounds: i32) {
 }
 
 on_every_server! {
-    /// The first, middle or last waiter can leave, and the others are still granted in order. In `redisson#2883`,
-    /// `redisson#5019` and `redisson#2278`, a dead waiter blocked the queue.
+    /// The first, middle or last waiter can leave, and the others are still granted in order. For reports of blocked
+    /// queues, see `redisson#2883`, `redisson#5019` and `redisson#2278`.
     fn a_waiter_may_leave_from_any_place(flavour) {
         const OWNERS: [&str; 3] = ["b", "c", "d"];
         let server = Server::start(flavour);
@@ -291,8 +291,8 @@ on_every_server! {
         assert_eq!(server.call("GET k"), replies[1]);
     }
 
-    /// A waiter is killed before it gets its grant, and `CLIENT PAUSE` delays undoing that grant. If the server becomes
-    /// a replica meanwhile, it leaves the key unchanged.
+    /// A waiter is granted the lock, but is killed before it gets the reply. `CLIENT PAUSE` delays undoing the grant.
+    /// If the server becomes a replica meanwhile, it leaves the key unchanged.
     fn a_hold_that_is_to_be_given_back_stays_when_the_server_becomes_a_replica(flavour) needs(replicaof) {
         let server = Server::start(flavour);
         take(&server);

@@ -234,8 +234,8 @@ on_every_server! {
             let tokens = [share(&server, "a"), share(&server, "b")];
             let mut waiting =
                 ["c", "d", "e"].map(|owner| (owner, waiter(&server, owner, "LIMIT 2")));
-            // Use a new connection: on Valkey 8.1, `MOVE` leaves the connection in the target database when a module
-            // subscribes to keyspace events (valkey#4024).
+            // Use a new connection. On some Valkey versions, `MOVE` leaves the connection in the target database if a
+            // module receives its keyspace events (valkey#4024).
             assert!(server.raw().call(commands) != 0, "{way}");
             for (owner, client) in waiting.iter_mut().take(freed) {
                 assert!(granted(&server, client, owner) > tokens[1], "{way}");

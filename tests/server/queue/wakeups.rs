@@ -204,7 +204,7 @@ fn check_changes(flavour: Flavour, changes: &[&str], end: End) {
         .filter(|change| server.has_databases_for(change))
     {
         for form in Form::ALL {
-            // Skip changes of several commands in the plain form, because a pipeline does not run them atomically.
+            // A multi-command change must run atomically, which a plain pipeline does not guarantee.
             if form == Form::Plain && change.contains(';') {
                 continue;
             }
@@ -515,8 +515,8 @@ on_every_server! {
         }
     }
 
-    /// The server exits cleanly if a lock with a waiter expires during shutdown. Writes are paused while it waits for
-    /// its replicas to catch up, so a grant would abort it.
+    /// The server exits cleanly if a lock with a waiter expires during shutdown. The server pauses writes while its
+    /// replicas catch up, and a grant during that pause would crash it with a failed assertion.
     fn a_lease_may_expire_while_the_server_shuts_down(flavour) {
         let server = Server::build(flavour).config("shutdown-timeout", "1").start();
         // This fake replica never acknowledges, which delays the shutdown.
@@ -641,7 +641,8 @@ on_every_server! {
         move_keys(2);
     }
 
-    /// If a key is written with a deadline in the past, its deletion must be replicated after the write.
+    /// Overwriting a contended lock with an already expired value must not leave its key on the replica. That would
+    /// happen if the key's deletion were replicated before the write.
     fn a_lock_that_is_written_over_by_what_has_expired_leaves_nothing(flavour) {
         let server = Server::start(flavour);
         let replica = Server::build(flavour).replica_of(&server).start();
@@ -650,7 +651,7 @@ on_every_server! {
         client.send("LOCK.MACQUIRE 2 k {k}j b 100000 BLOCK 0");
         server.wait_for_blocked(1);
         assert_eq!(server.call("SET k v PXAT 1"), "OK");
-        // Reading the key triggers lazy expiry.
+        // Read the key to trigger lazy expiry, in case `SET` did not delete it at once.
         assert_eq!(server.call("EXISTS k"), 0);
         replica.wait_in_sync_with(&server);
         for server in [&server, &replica] {

@@ -90,7 +90,8 @@ on_servers! {
         let node = node(flavour);
         let clock = SetClock::new();
         clock.set_ahead(48 * HOUR_MS);
-        // Retry with a new coordinator, since under load it may stop waiting before the node has reported its time.
+        // Under load, a coordinator may stop waiting before the node has reported its time. So retry, with a new
+        // coordinator each time.
         wait_until("a grant", || {
             let host = Server::build(flavour).coordinator_only().clock(&clock).start();
             set(&host, "quorum.node-timeout", "60000");

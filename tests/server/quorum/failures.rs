@@ -67,8 +67,8 @@ fn release_past_a_slow_node(flavour: Flavour, timeout: &str, has_token: bool) ->
     assert_eq!(released, 1);
     wait_free(&quorum[..4]);
     if timeout == short() {
-        // Wait until `LOCK.QINFO` times out on the suspended node. The earlier requests to that node have then timed
-        // out too, so it resumes only after they were given up.
+        // Keep the node suspended until the earlier requests to it have timed out. They have once a later `LOCK.QINFO`
+        // reports the node as unreachable.
         wait_until("all but the slow node to be reachable", || {
             quorum[1].call("LOCK.QINFO k").field("reachable") == 4
         });
@@ -565,7 +565,8 @@ on_every_server! {
         assert_eq!(quorum[4].call("LOCK.QRELEASE k o"), 1);
         wait_free(&quorum);
         // A node with `appendfsync everysec` may lose votes in a crash, so it does not vote for a while after it
-        // restarts. Restart three of the five nodes that way, one by one. After the third, no majority can vote.
+        // restarts. Kill three of the five nodes one by one, and restart each with that setting. After the third, no
+        // majority can vote.
         let mut forgetful = Vec::new();
         for count in 1..=3 {
             let port = quorum.last().unwrap().port();

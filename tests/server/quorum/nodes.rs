@@ -149,7 +149,7 @@ on_every_server! {
             ("LOCK.ACQUIRE k o 100000", &MODES),
             ("LOCK.ACQUIRE k o 100000 REQID 8", &MODES),
             ("LOCK.NODE VOTE k x 100000 5 8 SHARED", &MODES[..1]),
-            // The owner already has a share, from another attempt or from `LOCK.ACQUIRE`.
+            // In the next two cases, the owner already has a share, from another attempt or from `LOCK.ACQUIRE`.
             ("LOCK.NODE VOTE k o 100000 5 7 SHARED", &MODES),
             ("LOCK.ACQUIRE k o 100000 SHARED", &MODES),
             ("SET k o", &MODES),

@@ -50,8 +50,8 @@ pub(super) fn until_refused<T>(nodes: &[Server], action: impl FnOnce() -> T) -> 
     result
 }
 
-/// Sends a blocking request for `k`. Returns the client once each of `nodes` has refused another vote, which is taken
-/// as a sign that the request is queued there.
+/// Sends a blocking request for `k`. Returns the client once `lock_refused_votes` has risen on each of `nodes`, which
+/// is taken as a sign that the request is queued there.
 pub(super) fn waiter(coordinator: &Server, owner: &str, nodes: &[Server]) -> Raw {
     let mut client = coordinator.raw();
     until_refused(nodes, || {

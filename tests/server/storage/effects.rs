@@ -222,7 +222,6 @@ fn deletion_of_expired(flavour: Flavour) -> &'static str {
     }
 }
 
-/// Removes `SELECT` from a list of commands.
 fn without_select(mut commands: Vec<Words>) -> Vec<Words> {
     commands.retain(|command| command.text(0) != "SELECT");
     commands

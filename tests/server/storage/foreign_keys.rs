@@ -339,7 +339,7 @@ on_every_server! {
             assert_eq!(server.call("LOCK.RELEASE k o"), 0, "{value}");
             assert_usable(&server, "k", value.as_bytes());
         }
-        // A long owner still makes a valid record, until it exceeds 512 bytes.
+        // A record can have a long owner, but not an owner of more than 512 bytes.
         server.call(("SET", "k", &long_owner));
         assert_eq!(server.call("LOCK.INFO k").field("layout"), "module");
         server.call(("SET", "k", format!("{}ooooooooo", &long_owner)));

@@ -112,8 +112,8 @@ impl<const REPLICAS: usize> Cut<REPLICAS> {
 }
 
 on_every_server! {
-    /// A partitioned primary grants the lock to a second holder if it still accepts writes after the failover. This is
-    /// why the documented maximum replica lag (2 seconds) is below `down-after-milliseconds` (5000).
+    /// A partitioned primary can grant the lock to a second holder if it still accepts writes after the failover. This
+    /// is why the documented `min-replicas-max-lag` (2 seconds) is below `down-after-milliseconds` (5 seconds).
     fn a_primary_must_refuse_writes_before_a_replica_is_promoted(flavour) needs(replicaof, plaintext) {
         thread::scope(|scope| {
             scope.spawn(|| {
@@ -139,9 +139,9 @@ on_every_server! {
         assert!(!matches!(answer, Reply::Int(_)) && !is_granted, "{answer:?}, {is_granted}");
     }
 
-    /// A partition leaves one replica with the old primary, and another replica is promoted. If a primary needs at
-    /// least half of the replicas to accept writes (1 of 2, or 2 of 3), there are too few replicas for both primaries.
-    /// If it needs only 1 of 3, both primaries accept writes, and the lock gets two holders.
+    /// A partition leaves one replica with the old primary, and another replica is promoted. If `min-replicas-to-write`
+    /// is at least half of the replicas (1 of 2, or 2 of 3), at most one primary has enough replicas to accept writes.
+    /// With 1 of 3, both primaries accept writes, and the lock gets two holders.
     fn half_of_the_replicas_are_needed_to_write(flavour) needs(replicaof, plaintext) {
         thread::scope(|scope| {
             scope.spawn(|| {

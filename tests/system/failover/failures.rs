@@ -326,8 +326,8 @@ on_servers! {
     [redis_8_8, redis_8_10, valkey_9_1]
 
     /// A client acquires a lock, retries the same request on a new connection, and sends `WAIT` there. The replicas
-    /// have not received the grant, so `WAIT` must return 0. `WAIT` waits for the calling connection's last write, so
-    /// this relies on the retry being a write too: it restarts the lease.
+    /// have not received the grant, so `WAIT` must return 0. `WAIT` is only guaranteed to cover the calling
+    /// connection's writes, so this relies on the retry being a write too: it restarts the lease.
     fn wait_also_waits_for_a_request_that_is_repeated(flavour) needs(replicaof, plaintext) {
         let site: Site = Site::start(flavour, &[]);
         let Member { network, server } = &site.primary;

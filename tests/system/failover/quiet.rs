@@ -119,8 +119,8 @@ on_every_server! {
         assert!(server.call("LOCK.ACQUIRE other b 1000").as_int() > 0);
     }
 
-    /// A standalone server with `appendfsync always` grants locks right after a restart, since the crash cannot have
-    /// lost a grant.
+    /// A standalone server grants locks right after a restart if its AOF is known to be complete. Here every write is
+    /// synced, so the crash cannot have lost a grant.
     fn a_server_with_a_safe_file_is_not_quiet(flavour) needs(replicaof, plaintext) {
         let server = Server::build(flavour).aof().config("lock.max-ttl", "100000").start().into_new_node();
         assert!(server.call(("LOCK.ACQUIRE", "k", "a", LONG)).as_int() > 0);
@@ -147,8 +147,8 @@ on_every_server! {
         witness.saw_nothing("a ttl that is too long");
     }
 
-    /// A primary with `lock.max-ttl` and a replica logs a warning if it accepts writes without replicas. In a
-    /// partition, such a primary would keep granting locks indefinitely.
+    /// A primary with `lock.max-ttl` and a replica logs a warning if `min-replicas-to-write` is 0. In a partition, it
+    /// could keep granting locks after the replica has taken over.
     fn a_setting_that_protects_nobody_is_warned_of(flavour) needs(replicaof, plaintext) {
         const WARNING: &str = "min-replicas-to-write is 0";
         let primary = start(flavour, LONG);

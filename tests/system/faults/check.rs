@@ -6,6 +6,7 @@
 //!   grant. It ends at the earliest of: the client sending its last release, the end of the lease (counted from when
 //!   the acquire or renewal was sent), or a fault that may end the hold. A successful release, renewal or guard proves
 //!   that the hold lasted until that request was sent.
+//! - **Exclusion**: a grant must not conflict with a definite hold, or exceed its own `LIMIT`.
 //! - **Replies**: the server must recognise a definite hold, and accept at most one release per grant or re-entry.
 //! - **Tokens**: a request sent after another grant of the same lock was received gets a higher token. A re-entry keeps
 //!   its token.
@@ -91,9 +92,10 @@ struct Hold {
     lease: u64,
     /// The time until which the hold definitely lasts.
     until: u64,
-    /// The earliest time at which the lease can expire on a new primary that missed this hold's latest writes. 0 if the
-    /// grant itself may be lost. [`NEVER`] if no write can be lost, or if a later renewal has safely replaced the
-    /// lease.
+    /// The earliest time at which the lease can expire on a new primary that missed this hold's latest writes.
+    ///
+    /// It starts at 0 if a failover may have lost the grant, and at [`NEVER`] otherwise. A successful renewal that
+    /// cannot have been lost resets it to [`NEVER`].
     replicated_lease: u64,
     /// The number of this hold's re-entries that a failover may have lost.
     doubtful: u64,

@@ -79,7 +79,7 @@ pub(super) enum Kind {
 /// The result of a request, as seen by its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// The connection closed before the reply, so the request may or may not have run.
+    /// The connection closed or failed before the reply, so the request may or may not have run.
     Unknown,
     /// The test gave up waiting for the reply while the connection was still open.
     Open,
@@ -90,7 +90,7 @@ pub(super) enum Outcome {
     /// The status of a request that needs a hold, such as a release or renewal: 1 for success, and 0 or -1 if the owner
     /// did not hold the lock.
     Answer(i64),
-    /// The value of a counter, or the length of a lease.
+    /// The value of a counter, or the milliseconds left on a lease.
     Value(i64),
     /// The request failed with an error or an unexpected reply.
     Refused,
@@ -127,7 +127,8 @@ pub(super) struct Break {
     pub(super) to: u64,
 }
 
-/// A forward jump of the server's clock between `from` and `to`, which shortens leases by `by`.
+/// A forward jump of the server's clock, which shortens running leases by `by`. It happened at some point between
+/// `from` and `to` on the test's clock.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Leap {
     pub(super) from: u64,

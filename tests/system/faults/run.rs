@@ -29,7 +29,7 @@ const FAULTS: usize = 2;
 pub(super) const COLUMNS: &str =
     "fault\tserver\toperations\tgrants\tfaults\tviolations\tended\tseconds\tseed\n";
 
-/// The maximum number of violations in a failure message.
+/// A failure message lists at most this many rule violations, and this many unexpected replies.
 const SHOWN: usize = 5;
 
 /// The number of requests between two faults. Long runs use a larger gap, so that faults do not take up all the time.
@@ -43,8 +43,8 @@ struct Findings {
     operations: usize,
     grants: usize,
     faults: usize,
-    /// The number of violations excused by a clock jump or by a server-wide fault such as a crash without persistence.
-    /// It serves as an estimate of how many holds those faults ended.
+    /// An estimate of how many holds were cut short by clock jumps or server-wide faults, such as a crash without
+    /// persistence. It counts the violations that the checker reports when it is not told of those faults.
     ended: usize,
     violations: Vec<Violation>,
     odd: Vec<String>,

@@ -22,7 +22,7 @@ pub(super) struct Stage {
     /// A counter that grows as the clients' requests complete. It paces the faults.
     done: AtomicUsize,
     is_over: AtomicBool,
-    /// The number of requests to let through between two faults.
+    /// The usual number of requests to let through between two faults.
     pace: usize,
     /// The ttl in milliseconds that most requests use.
     ttl: u64,

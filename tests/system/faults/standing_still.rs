@@ -35,7 +35,7 @@ impl Process {
         writeln!(input, "{command}").expect("a client that listens");
     }
 
-    /// The client's complete output lines so far, without the empty line that follows an error.
+    /// The client's complete output lines so far. Skips empty lines, since the client prints one after an error.
     fn lines(&self) -> Vec<String> {
         let output = fs::read_to_string(&self.output).expect("a client's output");
         let whole = output.rsplit_once('\n').map_or("", |(whole, _)| whole);

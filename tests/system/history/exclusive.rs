@@ -262,7 +262,7 @@ impl<'a> History<'a> {
                             "{what}"
                         );
                     }
-                    // An owner that holds nothing cannot be part of a deadlock.
+                    // This test sends no multi-key requests, so an owner must hold a lock to be part of a deadlock.
                     Some("DEADLOCK") => assert!(holds_any, "{what}"),
                     Some("UNBLOCKED") => assert_eq!(request.unblocked, Some("ERROR"), "{what}"),
                     _ => panic!("{what}"),

@@ -454,7 +454,8 @@ impl Grammar {
 
     /// Whether a template must be skipped because a server bug would cause a crash or a missing reply.
     fn is_left_out(&self, template: &str) -> bool {
-        // Redis, unlike Valkey, crashes if a transaction starts a pause and then writes to an expired key.
+        // Redis can crash if a transaction starts a pause and then writes to an expired key. The Valkey versions under
+        // test do not.
         let is_redis = self.flavour.is_redis();
         if template.starts_with("CLIENT PAUSE") {
             return !self.pauses || is_redis && self.is_transaction;

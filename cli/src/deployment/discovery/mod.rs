@@ -1,7 +1,6 @@
-//! Discovers all servers of a deployment from one address, through replication, Sentinel and
-//! cluster metadata.
+//! Discovers a deployment's servers from one address, through replication, Sentinel and cluster metadata.
 //!
-//! Unreachable servers are included. Deciding what is a problem is left to the caller.
+//! Servers that are listed but unreachable are included. Deciding what is a problem is left to the caller.
 
 mod shard;
 
@@ -353,8 +352,8 @@ impl Group {
         answers.into_iter().next().unwrap_or(Ok(None))
     }
 
-    /// Returns a Sentinel and its name for the primary. Without `--sentinel`, both are taken from
-    /// the next hello message on one of the servers.
+    /// Returns a Sentinel and its name for the primary. If `target.service` is not set, both are taken from the next
+    /// hello message on one of the servers.
     fn find_sentinel(&self, target: &Target) -> std::result::Result<(Node, String), Supervisor> {
         let unknown = |is_watched| {
             move |failure| Supervisor::Unknown {

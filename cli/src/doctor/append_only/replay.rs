@@ -11,8 +11,9 @@ use crate::failure::Result;
 use crate::reply::{error, info_lines, items, list_field, text};
 use redis::Value;
 
-// The following lists hold sample commands for ACL DRYRUN, which needs valid arguments. They are hard-coded because the
-// documented ACL roles for the doctor may send neither COMMAND nor ACL CAT. The key `_` stands for any key.
+// The following lists hold sample commands for `ACL DRYRUN`, which needs the right number of arguments. They are
+// hard-coded because the documented ACL roles for the doctor may send neither `COMMAND` nor `ACL CAT`. The key `_`
+// stands for any key.
 
 /// Commands that the server adds to the append-only file around the actual writes. Of these, [`check_rights`] tests
 /// only `SELECT`, since the others cannot appear inside a transaction.
@@ -107,7 +108,7 @@ fn check_rights(server: &mut Server, info: &Info, occasion: Occasion) -> Result<
             "This server's ACL restricts {command} for the default user. {EFFECT} {}",
             remedy(server)
         );
-        // A restriction on keys alone is harmless while `default` is the only user: clients cannot write a key that the
+        // If only keys are restricted and `default` is the only user, clients cannot currently write a key that the
         // replay would skip. So a routine check only warns about it.
         let is_harmless =
             occasion == Occasion::Routine && !common.lacks_command && has_one_user(server);

@@ -1,7 +1,7 @@
 //! Detects that a replica has replaced the stopping primary while the stop hook is still looking for the Sentinels.
 //!
-//! That search can take seconds. If somebody has just sent `SENTINEL FAILOVER`, the old primary still acknowledges
-//! writes, which will be lost. So the hook must not delay its shutdown until the search ends.
+//! That search can take seconds. If somebody has just sent `SENTINEL FAILOVER`, the old primary may still acknowledge
+//! writes, which will be lost. The hook must then let that server shut down without waiting for the search to end.
 
 use super::observer::is_successor;
 use super::rules::Obstacle;

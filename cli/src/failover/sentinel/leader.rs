@@ -130,7 +130,7 @@ impl Sentinel {
         Ok(Some(primary(&mut self.server, &self.service)?).filter(|primary| *primary != self.old))
     }
 
-    /// Waits until the Sentinel has reconfigured the replicas, and would accept another failover.
+    /// Waits until the Sentinel names `new` as the primary, and has no failover in progress.
     pub(in crate::failover) fn await_end(
         &mut self,
         new: &Address,

@@ -53,8 +53,8 @@ fn promote_while_paused(shard: &mut Shard, sentinel: &mut Sentinel) -> Result<Ad
     let settings = shard.old.call(("CONFIG", "GET", PING_PERIOD))?;
     let period = text_field(&settings, PING_PERIOD)
         .ok_or_else(|| Failure::failed(format!("the primary does not show {PING_PERIOD}")))?;
-    // Check that our user may run CLIENT UNPAUSE, or writes would stay paused after the failover. The check really runs
-    // the command, because it has no argument that could be made invalid for a harmless probe.
+    // Make sure that our user may run CLIENT UNPAUSE, or writes would stay paused until the pause times out. It takes
+    // no arguments, so we cannot test the permission with an invalid one. Run the command itself instead.
     shard.old.call(("CLIENT", "UNPAUSE"))?;
     // Suspend replication pings. A ping after the promotion would move the old primary's offset past what the new
     // primary has received. `LOCK.QUIET PROOF` could then not show that the new primary has every write.

@@ -11,7 +11,7 @@ use lock::lease::Ttl;
 use module_api::Entry;
 use quorum::round::validity;
 
-/// The first version of the module.
+/// The release that introduced these commands.
 const FIRST: &std::ffi::CStr = c"0.1.0";
 
 /// All commands.

@@ -1,4 +1,5 @@
-//! The bounded list of messages that one node has missed. [`resend`](super::resend) fills and drains it.
+//! The bounded list of `UNVOTE` and `END` messages that one node may have missed. [`resend`](super::resend) fills and
+//! drains it.
 
 use super::job::Job;
 use super::running::RoundId;
@@ -31,7 +32,7 @@ pub(super) struct Cleanup {
     pub(super) granted: Token,
 }
 
-/// The `UNVOTE` and `END` messages that are kept for resending, because one node may have missed them.
+/// The `UNVOTE` and `END` messages that a node may have missed, kept for resending. Each node has its own backlog.
 #[derive(Default)]
 pub(super) struct Backlog {
     /// Messages whose first try has timed out. Their replies may still arrive, so they are not resent yet.
@@ -44,8 +45,8 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    /// Queues a message for resending, unless its key is too long. If the list is full, drops the message for the most
-    /// recent grant: the node was probably already down at that time, and so never stored that hold.
+    /// Queues a message for resending, unless its key is too long. If the queue overflows, drops the message with the
+    /// latest `granted` time. The node was probably already down when that lock was granted, and so never stored it.
     pub(super) fn push(&mut self, cleanup: Cleanup) {
         if cleanup.job.key.len() > MAX_KEY_BYTES {
             self.dropped += 1;

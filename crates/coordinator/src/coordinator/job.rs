@@ -22,9 +22,9 @@ pub(crate) struct Job {
     pub(crate) task: Task,
     /// Whether the request is an acquire with `SHARED`.
     pub(crate) wants_share: bool,
-    /// For a renewal, the ids of the holds that nodes reported as shared. A renewal restores its hold on nodes that
-    /// lack it, and must do so in the right mode. One flag would not do, because a node outside the majority may have a
-    /// stale exclusive hold of an owner that now shares the lock, or vice versa.
+    /// The holds that nodes reported as shared during a renewal, which must restore a missing hold in the right mode.
+    /// The mode is kept per attempt, because a node outside the majority may have a stale hold of the same owner in the
+    /// other mode.
     pub(crate) found_shares: RefCell<Vec<Attempt>>,
     /// Whether the reply includes the owner, because the server generated it.
     pub(crate) returns_owner: bool,

@@ -116,7 +116,7 @@ pub(super) struct Coordinator {
     polls: Polls,
     /// The `UNVOTE` and `END` messages to resend to each node.
     backlogs: Vec<Backlog>,
-    /// Acquires that are delayed until the nodes have reported their clocks.
+    /// Acquires to wake once the nodes have reported their clocks. Each waits at most `CLOCK_SYNC_TIMEOUT` for that.
     early: Vec<Number>,
     /// Requests to hand to the coordinator that replaces this one.
     moved: Vec<(Number, Pending)>,
@@ -283,7 +283,7 @@ impl Coordinator {
         mem::take(&mut self.done)
     }
 
-    /// Returns and resets the count of late replies, for the `slow_votes` counter of `INFO`.
+    /// Returns and resets the amount to add to the `slow_votes` counter of `INFO`.
     pub(super) fn take_slow_votes(&mut self) -> u64 {
         mem::take(&mut self.slow_votes)
     }

@@ -36,8 +36,8 @@ impl Coordinator {
         true
     }
 
-    /// If `report` completes a poll's vote, stops counting that poll as in flight to the node. Then starts postponed
-    /// polls for as long as the nodes have room for them.
+    /// If `report` is a node's final result for a poll, stops counting that poll as in flight to the node. Then starts
+    /// postponed polls while enough nodes have room for them.
     pub(super) fn resume_polls(&mut self, tag: Tag, report: &Report, now: MonotonicMicros) {
         if let Purpose::Round(Message::Vote { .. }) | Purpose::BeforeVote(_) = tag.purpose
             && !matches!(report, Report::Overdue(_))

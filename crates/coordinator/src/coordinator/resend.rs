@@ -13,7 +13,7 @@ use lock::time::MonotonicMicros;
 use quorum::round::{Message, Outcome};
 use std::rc::Rc;
 
-/// Whether a [`Cleanup`] message (`UNVOTE` or `END`) has reached its node, according to the link's report.
+/// Whether a [`Cleanup`] message (`UNVOTE` or `END`) has to be resent, according to the link's report.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Delivery {
     /// The node executed the message, or rejected it with an error that a retry would probably get too.

@@ -179,7 +179,8 @@ impl Coordinator {
         }
     }
 
-    /// Fails a paused request if late replies to its last round show that no retry can succeed.
+    /// Fails a paused request if late replies to its last round show that at least half of the nodes reject the request
+    /// itself. A retry would probably fail too.
     pub(super) fn end_if_rejected(&mut self, round: RoundId) {
         if let Some(running) = self.rounds.get(&round)
             && let Some(outcome @ Outcome::NoQuorum(_)) = running.outcome
@@ -204,12 +205,12 @@ impl Coordinator {
     }
 }
 
-/// The limit on a waiter's backoff after a round that found the lock free on no node. A slow round raises the limit.
+/// The limit on a waiter's backoff while no node is known to have the lock free. A slow round can raise the limit.
 fn max_poll_interval(running: &Running, now: MonotonicMicros) -> Duration {
     let took = now.0.saturating_sub(running.round.start().0);
     let rest = MAX_POLL_INTERVAL.max(4 * Duration::from_micros(took.min(LONGEST_WAIT)));
-    // A node drops a waiter that has not retried for ten times `keep_ms`. Limit the pause to half of that, so that the
-    // waiter stays queued.
+    // A node drops a waiter that has not retried for ten times `keep_ms`. Limit the backoff to half of that, so that
+    // backing off does not cost the waiter its place.
     let keep_ms = running.waiter.as_ref().map_or(0, |waiter| waiter.keep_ms);
     rest.min(5 * Duration::from_millis(keep_ms))
 }

@@ -10,7 +10,7 @@ use quorum::reply_timeout::ReplyTimeout;
 use quorum::round::{Message, NodeReply, NodeSet, Nodes, Outcome, Request, Round, Stake, Step};
 use std::rc::Rc;
 
-/// The reason reported for a failed node if no error was recorded for it, as after a malformed reply.
+/// The fallback reason to report for a failed node, for example after a malformed reply.
 const NO_REASON: &str = "sent no valid reply in time";
 
 /// Identifies a round or a survey (a `LOCK.QINFO` in progress). A coordinator never reuses an id.
@@ -94,8 +94,8 @@ impl Running {
     /// Returns how much the round's outstanding replies matter, which determines how long they are awaited.
     ///
     /// Replies can matter even after the round is decided, because they show which nodes lack the holder's lock. A
-    /// renewal restores the lock on those nodes. A waiter withdraws its later votes on them, so that it does not block
-    /// that repair.
+    /// renewal needs to know that in order to restore the lock there. A waiter needs to know it so that its polls can
+    /// undo their votes there at once, since those votes would block the repair.
     pub(super) fn stake(&self) -> Stake {
         let task = self.job.task;
         if self.outcome.is_some() && (matches!(task, Task::Renew { .. }) || task.is_blocking()) {
@@ -110,7 +110,8 @@ impl Running {
         self.is_settled && self.unanswered == 0
     }
 
-    /// Whether so many nodes reject the request itself, for example its ttl, that no retry can reach a majority.
+    /// Whether at least half of the nodes reject the request itself, for example its ttl. A retry is then unlikely to
+    /// reach a majority.
     pub(super) fn is_rejected(&self) -> bool {
         let reasons = self.reasons.iter().flatten();
         2 * reasons.filter(|reason| rejects_request(reason)).count() >= self.reasons.len()

@@ -15,7 +15,7 @@ impl Coordinator {
     /// time.
     pub(crate) fn notified(&mut self, node: usize, key: &[u8], since: Token, now: MonotonicMicros) {
         if self.is_retired {
-            // The coordinator that replaced this one subscribes to the same channel, and handles the notification.
+            // Waiters move to the coordinator that replaced this one, which subscribes to the same channel.
             return;
         }
         let Some(&number) = self.waiting.get(&since) else {

@@ -107,7 +107,7 @@ impl Coordinator {
     /// Records a node's status and clock, and logs new faults and recoveries. Unless `status` is a failure, also
     /// resends the releases that the node missed.
     fn note_status(&mut self, node: usize, status: Status, now: MonotonicMicros) {
-        // An older release replies to `STATUS` with an error, which still shows that the node is alive.
+        // An older module replies to `STATUS` with an error, which still shows that the node is alive.
         if status == Status::Reachable
             && let Some(latency) = self.health.latency(node)
         {

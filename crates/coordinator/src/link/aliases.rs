@@ -12,7 +12,8 @@ pub(super) fn rejects_name(error: &str) -> bool {
         || (error.starts_with("NOPERM") && error.contains("permissions to run"))
 }
 
-/// Turns `LOCK.NODE VOTE ...` into `LOCK.QVOTE ...`, and so on. `None` for any other command.
+/// Translates a `LOCK.NODE` command into a deprecated one, for example `LOCK.NODE VOTE ...` into `LOCK.QVOTE ...`.
+/// Returns `None` if the command is not `LOCK.NODE`.
 pub(super) fn alias_of(command: &Cmd) -> Option<Cmd> {
     let mut args = command.args_iter().filter_map(|arg| match arg {
         Arg::Simple(bytes) => Some(bytes),

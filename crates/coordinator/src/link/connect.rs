@@ -46,8 +46,8 @@ impl<T: Copy> Link<T> {
         let mut reason = "the host has no address".to_owned();
         let (mut addresses, tls) = (route.addresses.into_iter(), route.tls);
         while let Some(address) = addresses.next() {
-            // Reserve the address, so that a node that is listed twice cannot vote twice. Skip this with TLS, where a
-            // proxy on one address can route to several nodes by their host names.
+            // Reserve the address, so that two entries of `quorum.nodes` cannot both vote through it. Skip this with
+            // TLS, where a proxy on one address can route to several nodes by their host names.
             let peer = tls.is_none().then(|| self.login.peers.reserve(address));
             let peer = match peer.transpose() {
                 Ok(peer) => peer,
@@ -124,8 +124,8 @@ impl<T: Copy> Link<T> {
         }
     }
 
-    /// Sets the deadlines of queued requests to cover the next step of connecting. A resent request keeps its deadline,
-    /// or a node that closes every connection would keep it pending forever.
+    /// Sets the deadlines of queued requests to `until`, so that each step of connecting has its own timeout. A resent
+    /// request keeps its deadline. Otherwise a node that closes every connection could keep it pending forever.
     fn wait_until(&mut self, until: MonotonicMicros) {
         for request in self.waiting.iter_mut().filter(|request| !request.was_sent) {
             request.due = until;

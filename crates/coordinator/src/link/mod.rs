@@ -1,11 +1,11 @@
 //! The connection to one node. It is opened on demand, kept open, and reopened after a failure.
 //!
-//! All requests are pipelined over it. Nothing blocks: the server's event loop drives I/O and timers.
+//! All requests are pipelined over it. The socket is non-blocking, and the server's event loop drives I/O and timers.
 //!
 //! * `aliases.rs`: command names for nodes of older releases.
 //! * `host.rs`: the interface to the event loop.
 //! * `connect.rs`: connecting, and following DNS changes.
-//! * `lookup.rs`: resolving host names and reading TLS files.
+//! * `lookup.rs`: resolving host names and reading TLS files, on a separate thread.
 //! * `login.rs`: the handshake.
 //! * `open.rs`: requests and replies on an open connection.
 //! * `peers.rs`: allows only one connection per address, unless TLS is used.
@@ -78,7 +78,7 @@ pub(super) enum Report {
     Unsent,
 }
 
-/// A request to a node. Reports on it carry its `tag`.
+/// A request to a node. Its `tag` identifies it in the link's reports.
 pub(super) struct Outbound<T> {
     pub(super) tag: T,
     pub(super) command: Rc<Cmd>,
@@ -320,7 +320,7 @@ impl<T: Copy> Link<T> {
         waiting.into_iter().chain(state).min()
     }
 
-    /// The deadline of a request that is sent now.
+    /// When a request timeout that starts at `now` expires.
     fn time_out(&self, now: MonotonicMicros) -> MonotonicMicros {
         MonotonicMicros(now.0.saturating_add(self.login.timeout))
     }
@@ -394,8 +394,8 @@ impl<T: Copy> Link<T> {
         }
     }
 
-    /// Reports the reply to a request, unless the node has rejected the command's name and its other name (see
-    /// `aliases.rs`) is still untried. In that case, queues the request again.
+    /// Reports the reply to a request. If the node rejects the name of a command that has two names (see `aliases.rs`),
+    /// the request is first retried once under the other name.
     fn replied(&mut self, mut request: Unanswered<T>, mut sent: Sent) {
         if let (Sent::Failed(error), State::Open(open)) = (&sent, &mut self.state)
             && rejects_name(error)

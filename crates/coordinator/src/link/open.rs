@@ -80,7 +80,7 @@ pub(super) struct Open<T> {
     /// The output buffer. Bytes before `written` have been sent.
     out: Vec<u8>,
     written: usize,
-    /// The commands whose replies are outstanding, oldest first.
+    /// The replies still to be handled, oldest first. See `skips_reply` for the reply to `AUTH`.
     pub(super) expected: VecDeque<Expected<T>>,
     /// The number of `Expected::Late` entries, all of which are at the front of `expected`.
     late: usize,
@@ -256,8 +256,8 @@ impl<T: Copy> Open<T> {
     }
 }
 
-/// When to abandon a TCP connect or login that should have completed at `due`. Rounds wait up to `LONGEST_WAIT` for a
-/// slow node's votes, so connecting must tolerate the same delay.
+/// When to abandon a login, or a TCP connect to a node's last address, that should have completed at `due`. Rounds may
+/// wait `LONGEST_WAIT` for a slow node's votes, so connecting must tolerate the same delay.
 pub(super) fn hard_deadline(due: MonotonicMicros) -> MonotonicMicros {
     MonotonicMicros(due.0.saturating_add(LONGEST_WAIT))
 }

@@ -18,7 +18,7 @@ const LONGEST: u64 = 1_900;
 /// The behaviour of a simulated node.
 #[derive(Clone, Copy)]
 enum Node {
-    /// Agrees after this delay.
+    /// Agrees after this delay, in milliseconds.
     Yes(u64),
     /// Agrees after this delay, but with a lower token than the others.
     Behind(u64),

@@ -66,7 +66,7 @@ impl<C: Client> Engine<C> {
         let Some(name) = self.waits.name(lock) else {
             return keys.delete(lock);
         };
-        // The key is not deleted first. The next holder's grant overwrites the old record.
+        // There is no need to delete the key here, since the next holder's grant replaces the old record.
         while self.has_permitted_head(keys, &name, now) {
             let offer = self.waits.offer(
                 &name,

@@ -42,7 +42,7 @@ use crate::unclaimed::Unclaimed;
 use crate::users::Users;
 use crate::watchdog::{Watch, WatchTable};
 
-/// The number of waiters or leases handled in one batch, chosen to take at most a millisecond.
+/// The limit on the waiters or leases handled in one batch. The aim is to keep a batch under a millisecond.
 pub const SLICE: usize = 32;
 
 /// The in-memory lock state of one server. The locks themselves are stored in the [`Keyspace`].
@@ -76,9 +76,9 @@ pub struct Engine<C: Client> {
     /// Grant messages for `QUEUE` waiters, held back until the AOF is written. Otherwise a crash could lose a grant
     /// that its client already relies on.
     pub announcements: Announcements,
-    /// Grants to `QUEUE` waiters whose clients have not yet retried to collect them. Until then, such a grant can have
-    /// a [provisional lease](crate::unclaimed). The retry uses this table to switch to the requested TTL, or to get its
-    /// queue position back if the lease has already expired.
+    /// Tracks grants to `QUEUE` waiters until their clients retry to collect them. The retry uses this table to replace
+    /// a [provisional lease](crate::unclaimed) with the requested TTL, or to get its queue position back if the lease
+    /// has already expired. Grants that can need neither have no entry.
     unclaimed: Unclaimed,
     /// Tracks grants to blocked clients whose replies the server has not sent yet, to detect grants that reach no
     /// client.
@@ -207,7 +207,8 @@ fn check_types(
     Ok(())
 }
 
-/// Reports the highest token in `state` to the token generator `fence`, so that later grants get higher tokens.
+/// Reports the highest token in `state` to the token generator `fence`, so that later grants get higher tokens. The
+/// generator ignores a token that is too far ahead of `now`.
 pub fn observe(fence: &mut Fence, state: &LockState<'_>, now: Now) {
     if let Some(token) = state.highest_token() {
         fence.observe(token, now.wall);

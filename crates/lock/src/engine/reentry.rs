@@ -4,8 +4,8 @@
 //! released the lock and granted it to another owner, without replicating either write. So re-entries and retries are
 //! held back like new grants, unless they prove their hold with `TOKEN`.
 //!
-//! A stale record expires before the quiet time ends. So if the record still exists then, its owner really holds the
-//! lock. That owner's held-back requests skip the queue, because the other waiters are waiting for it to release.
+//! The quiet time is sized to outlast the old primary's leases, so a record that still exists afterwards is trusted.
+//! Its owner's held-back requests skip the queue, because the other waiters are waiting for that owner to release.
 
 use super::Engine;
 use super::deliver::{notify, refuse};

@@ -109,9 +109,9 @@ impl<C: Client> Engine<C> {
         Ok(done)
     }
 
-    /// Counts a failed release or renewal in `lost_leases`, if it named a token that the holder is not known to have
-    /// released. An earlier release with both `TOKEN` and `REQID` is not attributed to the holder, because an
-    /// operator's forced release has that form.
+    /// Counts a failed release or renewal in `lost_leases` if it named a token, unless the holder is known to have
+    /// released that hold itself. An earlier release with both `TOKEN` and `REQID` does not prove that, because an
+    /// operator's forced release also has both options.
     pub(super) fn count_loss(&mut self, lock: Lock<'_>, owner: Owner<'_>, token: Option<Token>) {
         let is_lost =
             token.is_some_and(|token| !self.replays.was_released_without_id(lock, owner, token));

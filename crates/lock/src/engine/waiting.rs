@@ -20,8 +20,8 @@ use crate::users::User;
 use std::rc::Rc;
 use std::{iter, mem};
 
-/// The maximum number of expired entries that one clean-up removes from `Engine::unclaimed`, chosen to take at most a
-/// millisecond.
+/// The maximum number of expired entries that one clean-up removes from `Engine::unclaimed`. The limit is meant to keep
+/// a clean-up under a millisecond.
 const EXPIRED_AT_ONCE: usize = 1_000;
 
 /// A snapshot of a lock's state, taken when a request arrives.

@@ -27,7 +27,7 @@ impl<C: Client> Engine<C> {
         for client in iter::from_fn(|| self.watches.take_abandoned()).take(SLICE) {
             keys.disconnect(client, "this server is a replica now");
         }
-        // Cleaning up closed connections has its own budget, so that it cannot delay renewals.
+        // Cleaning up closed connections has its own budget, so that it cannot starve renewals.
         self.watches.forget_gone(SLICE);
         for _ in 0..SLICE {
             let monotonic = now.monotonic.as_millis();

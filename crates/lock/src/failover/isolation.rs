@@ -51,15 +51,17 @@ impl Replication {
 pub struct Isolation {
     state: State,
     has_had_two_replicas: bool,
-    /// Whether the deployment may have servers that never connected to this primary. Set at start and at promotion.
-    /// Cleared by `LOCK.QUIET END`, or when the old primary's failover [`Proof`](super::Proof) is accepted.
+    /// Whether the deployment may have servers that never connected to this primary. Set when a server with
+    /// `lock.max-ttl` starts as a primary or is promoted. Cleared by `LOCK.QUIET END`, or when the old primary's
+    /// failover [`Proof`](super::Proof) is accepted.
     may_have_unseen_servers: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 enum State {
-    /// There is no contact with replicas to track. The server has not met `min-replicas-to-write` since the last reset,
-    /// or it lost its replicas while in a cluster or as one of only two servers.
+    /// There is no contact with replicas to track. This is the state after a reset, until the server meets
+    /// `min-replicas-to-write`. A cluster node, or one of only two servers, also returns here from `Connected` when it
+    /// loses its replicas.
     #[default]
     Unconnected,
     Connected(Contact),
@@ -82,7 +84,8 @@ struct Break {
     /// The number of sync requests from replicas that may have followed another primary. A replica that reconnects can
     /// be counted more than once.
     strangers: usize,
-    /// Whether a replica that cannot have followed another primary has reconnected since the last call of `review`.
+    /// Whether a trusted replica has asked to sync since the last call of `review`. A replica is trusted unless it is
+    /// suspected of having followed another primary.
     has_just_returned: bool,
     /// The last two samples of the primary's replication offset, the older one first. An acknowledgement counts as
     /// recent only if its offset is above the older sample.
@@ -165,7 +168,7 @@ impl Isolation {
         self.may_have_unseen_servers = true;
     }
 
-    /// Stops assuming that there may be servers that never connected to this primary. Call it when an operator runs
+    /// Assumes from now on that the deployment has no servers unknown to this primary. Call it when an operator runs
     /// `LOCK.QUIET END`, or when the old primary's failover [`Proof`](super::Proof) is accepted.
     pub fn vouched_for(&mut self) {
         self.may_have_unseen_servers = false;
@@ -230,7 +233,7 @@ impl Break {
             self.safe_at = None;
         }
         // If only one replica is needed, and none of the returning replicas can have followed another primary, a sync
-        // request is enough to resume granting. That saves waiting for an acknowledgement.
+        // request counts as an acknowledgement. That lets grants resume sooner.
         let is_back =
             mem::take(&mut self.has_just_returned) && seen.needed == 1 && self.strangers == 0;
         let are_enough = self.are_following(seen.needed.saturating_add(self.strangers), seen);

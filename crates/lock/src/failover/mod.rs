@@ -23,7 +23,7 @@ use crate::quiet::Quiet;
 use crate::time::Now;
 use rule::Rule;
 
-/// The maximum difference between the timestamp in the old primary's [`Proof`] and the new primary's clock. The
+/// The old primary's [`Proof`] is rejected if its timestamp differs from the new primary's clock by more than this. The
 /// difference includes both the proof's age and the offset between the clocks. A lease from the old primary can expire
 /// this much too early on the new one.
 const MAX_CLOCK_OFFSET_MS: u64 = 500;
@@ -92,14 +92,14 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// How long a failover may take before a third server could have been promoted and granted locks. It is measured
-    /// from when the old primary last met `min-replicas-to-write` until the new primary first does.
+    /// How long a failover may take before a third server could have been promoted and granted locks. The gap is
+    /// measured from when the old primary last met `min-replicas-to-write` until the new primary first does.
     ///
-    /// The limit is normally `quiet_ms`, because any promoted server pauses grants for that long. If a primary needs
-    /// more than one replica, there are enough other servers for a third primary to run unnoticed. The limit is then
-    /// lower by twice `lag_ms`, because a primary keeps counting a departed replica for `lag_ms`. The third primary's
-    /// pause can therefore start `lag_ms` before the measured interval, and its grants can continue for `lag_ms` after
-    /// the interval.
+    /// The limit is normally `quiet_ms`, because any promoted server pauses grants for that long.
+    ///
+    /// If a primary needs more than one replica, there are enough servers for a third primary to run unnoticed. A
+    /// primary keeps counting a departed replica for `lag_ms`, so the third one could start its pause `lag_ms` before
+    /// the gap, and still grant `lag_ms` after it. The limit is then lower by twice `lag_ms`.
     fn max_gap_ms(self) -> u64 {
         if self.needed_replicas > 1 && Rule::LagMargin.applies() {
             self.quiet_ms.saturating_sub(self.lag_ms.saturating_mul(2))
@@ -193,9 +193,9 @@ impl Failover {
         Rule::WholeHistory.require(missing == 0, Rejection::MissingWrites(missing))?;
 
         Rule::Majority.require(promotion.gap_ms.is_some(), Rejection::NoMajority)?;
-        // Bound the time for which neither primary had enough replicas. The old primary measured from the start of that
-        // time until it followed this server. This server measured from its promotion until the end. The intervals
-        // overlap, so their sum is an upper bound that needs no comparison of clocks.
+        // Bound the gap during which neither primary had enough replicas. The old primary measured from the start of
+        // the gap until it followed this server. This server measured from its promotion until the end of the gap. The
+        // two intervals overlap, so their sum is an upper bound that needs no comparison of clocks.
         let gap_ms = proof.gap_ms.saturating_add(promotion.gap_ms.unwrap_or(0));
         let max_ms = promotion.max_gap_ms;
         Rule::ShortGap.require(gap_ms < max_ms, Rejection::TooSlow { gap_ms, max_ms })?;

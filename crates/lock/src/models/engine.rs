@@ -238,7 +238,7 @@ impl Caller for TestCaller<'_> {
     }
 }
 
-/// The immediate reply to a request.
+/// The immediate outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reply {
     Granted,
@@ -596,8 +596,8 @@ impl Model {
         self.clone().try_again(params, params.ttl)
     }
 
-    /// Once grants are no longer paused, grants the re-entries and retries that were queued during the pause. A `QUEUE`
-    /// waiter without a blocked client is only prompted to retry.
+    /// Once grants are no longer paused, grants the re-entries and retries that were held back, if their owners still
+    /// hold the lock. A `QUEUE` waiter without a blocked client is only prompted to retry.
     fn resume(&mut self) {
         while !self.is_quiet()
             && let Some(place) = self.waiters.iter().position(|waiter| waiter.is_held_back)
@@ -1114,12 +1114,14 @@ mod tests {
         }
     }
 
-    /// Builds a history that leaves a stale entry in the deadlock search's cache, which random histories almost never
-    /// do.
+    /// Builds a history that can leave a stale entry in the deadlock search's cache, which random histories almost
+    /// never do.
     ///
-    /// Owner "a" holds a share of lock 0, and waits for lock 2, which owner "c" holds. When "c" requests lock 0, the
-    /// search caches "a" as a holder of lock 0 that is waiting. Then "a" releases its share and requests lock 2 again.
-    /// The search for that request must not treat "a" as a holder of lock 0, or it could report a false deadlock.
+    /// Owner "a" holds a share of lock 0, and waits for lock 2, which owner "c" holds. Then "c" requests lock 0. With a
+    /// low step limit, the search can cache "a" as a waiting holder of lock 0 but miss the cycle, so "c" is queued.
+    ///
+    /// Then "a" releases its share and requests lock 2 again. The search for that request must not treat "a" as a
+    /// holder of lock 0, or it could report a false deadlock.
     fn a_waiting_reader_releases_its_share() -> Vec<Op> {
         let ask = |owner, lock, mode| {
             let (locks, wait_kind) = (vec![lock], WaitKind::Block(None));

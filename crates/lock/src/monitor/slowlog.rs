@@ -10,7 +10,7 @@ use crate::time::{Now, UnixMillis};
 use std::collections::{BTreeMap, VecDeque};
 use std::iter;
 
-/// The length of the longest key that is logged. Storing longer keys would make the log's memory unbounded, and a
+/// The maximum length of a logged key, which bounds the log's memory. Events on longer keys are skipped, because a
 /// truncated key could not be checked against the reader's ACL.
 const MAX_KEY_LEN: usize = 1_024;
 

@@ -54,8 +54,8 @@ impl<C: Client> WaitTable<C> {
         ticket
     }
 
-    /// Forgets which queues the lock's first waiter is known to be first in. Call it before inserting a waiter with an
-    /// old ticket, since that waiter may become the new head.
+    /// Resets `progress.headed` for the lock's first waiter, so that its queue positions are checked again. Call it
+    /// before inserting a waiter with an old ticket, which may become the new head.
     fn reset_head(&mut self, name: &LockName) {
         let queue = self.queue(name.as_lock());
         if let Some(&head) = queue.and_then(|queue| queue.tickets.first())
@@ -136,7 +136,7 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// Applies `change` to a waiter, and updates the indexes of timeouts, blocked clients and orphans.
+    /// Applies `change` to a waiter, and updates its entries in `timeouts`, `blocked` and `orphans.places`.
     fn change_wait<R>(
         &mut self,
         ticket: Ticket,
@@ -215,8 +215,8 @@ impl<C: Client> WaitTable<C> {
         entry.locks.get(index).filter(|_| looked_at < len)
     }
 
-    /// Records that the lock which [`wanted`](Self::wanted) returned for the index `looked_at` is held, so that the
-    /// next scan of the waiter's locks starts there.
+    /// Records that one of the waiter's locks is held, so that the next scan starts at that lock. `looked_at` is the
+    /// index for which [`wanted`](Self::wanted) returned it.
     pub fn found_held(&mut self, ticket: Ticket, looked_at: usize) {
         if let Some(entry) = self.waiters.get_mut(&ticket) {
             let len = entry.locks.len().max(1);

@@ -113,8 +113,8 @@ impl<C: Client> WaitTable<C> {
         })
     }
 
-    /// Continues the pass over all waiters that `mark_all` started. Schedules rechecks for at least `count` more of
-    /// their locks, or for all that remain.
+    /// Continues the pass over all waiters that `mark_all` started, and schedules rechecks of their locks. Takes no
+    /// further waiter once it has visited `count` queue entries. A waiter has one entry for each of its locks.
     fn advance_sweep(&mut self, count: usize) {
         let Some(sweep) = self.sweep else {
             return;

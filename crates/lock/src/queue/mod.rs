@@ -2,7 +2,7 @@
 //!
 //! A request that must wait [joins](WaitTable::join) the queue in the same step that finds its lock unavailable, so no
 //! wake-up is lost. Whenever the lock may be free, the engine [offers](WaitTable::offer) it to the head of the queue,
-//! until no more waiters can be granted. Re-entries and retries by the lock's holder skip the queue.
+//! until no more waiters can be granted. Re-entries and retries by the lock's holder normally skip the queue.
 //!
 //! A multi-key request has the same [`Ticket`] (arrival number) in each of its queues. It is granted when it is first
 //! in all of them and all of its locks are free. It takes no lock until then, so a lock can be free although it has
@@ -121,8 +121,8 @@ struct Sweep {
 /// All requests that wait on this server.
 #[derive(Debug)]
 pub struct WaitTable<C: Client> {
-    /// All waiters by ticket, so that neighbours in a queue are close in memory. Entries are boxed because nearly half
-    /// of a B-tree's slots are empty.
+    /// All waiters by ticket, which is their order of arrival. Waiters that arrived together are close in the tree,
+    /// which helps cache locality. Entries are boxed because nearly half of a B-tree's slots are empty.
     waiters: BTreeMap<Ticket, Box<Entry<C>>>,
     /// The queues by database and key. These are trees because resizing a large hash table would stall the server.
     queues: BTreeMap<i32, BTreeMap<Rc<[u8]>, Box<Queue>>>,

@@ -44,7 +44,7 @@ pub struct Passed {
     pub name: LockName,
     /// The write that makes the new owner the holder.
     pub write: Write,
-    /// The last holder, if the lock became free because its lease expired.
+    /// The previous holder, if this hand-over is attributed to an expired lease.
     pub expired: Option<Holder>,
 }
 
@@ -60,8 +60,8 @@ pub struct Granted<C> {
 }
 
 impl<C: Client> WaitTable<C> {
-    /// Offers a lock to its first waiter. `state` must have been read with that waiter as the requester. `is_released`
-    /// is true if the previous holder has just released the lock, which rules out an expiry.
+    /// Offers a lock to its first waiter. `state` must have been read with that waiter as the requester. Set
+    /// `is_released` if an exclusive lock has just been released, so that the hand-over is not reported as an expiry.
     ///
     /// Removes granted requests from the queue. The caller must store the locks and reply to the clients.
     pub fn offer(
@@ -90,9 +90,9 @@ impl<C: Client> WaitTable<C> {
                 return Ok(Offer::Declined);
             }
             if !after_expiry {
-                // This lock was freed without expiring, but the waiter may still have to wait for its other locks.
-                // Clear the cached deadline, or it could pass meanwhile, and the hand-over would be reported as an
-                // expiry.
+                // This lock was freed before its lease ended, but the waiter may still need other locks. Cache the free
+                // state, which clears the old deadline. Otherwise a hand-over after that deadline would be reported as
+                // an expiry.
                 self.note_state(name, state);
             }
             return Ok(if self.heads_all(ticket) {
@@ -131,8 +131,8 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// Grants all of its locks to a multi-key waiter that is first in line for each. The caller must have checked that
-    /// all of them are free.
+    /// Grants a multi-key waiter all the locks that it requested. The caller must have checked that each lock is free,
+    /// and that the waiter is first in line for it.
     pub fn grant_all(
         &mut self,
         ticket: Ticket,

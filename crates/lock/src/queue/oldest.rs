@@ -8,8 +8,10 @@ use crate::time::MonotonicMillis;
 const SKIPPED_AT_ONCE: usize = 5_000;
 
 impl<C: Client> WaitTable<C> {
-    /// Returns when the oldest waiter began to wait, ignoring waiters whose key satisfies `is_exempt`. Returns `None`
-    /// if there is no such waiter, or if none was found among the next `SKIPPED_AT_ONCE` waiters.
+    /// Returns when the oldest waiter began to wait, skipping waiters whose key satisfies `is_exempt`.
+    ///
+    /// Each call resumes the previous scan and examines at most `SKIPPED_AT_ONCE` waiters. Returns `None` if it finds
+    /// only exempt waiters, or none at all.
     pub fn oldest(&self, is_exempt: impl Fn(&[u8]) -> bool) -> Option<MonotonicMillis> {
         let candidates = self.waiters.range(self.exempt_before.get()..);
         for (ticket, entry) in candidates.take(SKIPPED_AT_ONCE) {

@@ -1,7 +1,7 @@
 //! A cache for the deadlock search: which holders of a shared lock are themselves waiting.
 //!
-//! Only those holders can be part of a cycle. Without the cache, every new waiter would scan all holders or all waiters
-//! to find them.
+//! The search can continue only through those holders. The cache saves it from scanning all holders or all waiters
+//! each time it needs them.
 
 use super::{Client, Ticket, WaitTable};
 use crate::fence::Token;

@@ -146,7 +146,8 @@ pub struct Waiter<C> {
     pub has_acl_user: bool,
     /// When the request began to wait.
     pub since: MonotonicMillis,
-    /// Whether this request was granted before, but that lease expired before the client retried to collect it.
+    /// Whether this request was granted before, but its retry could not collect the grant and got its old queue
+    /// position back. Usually the lease had expired by then.
     pub has_missed_grant: bool,
     pub obstacle: Obstacle,
     pub wait_state: WaitState<C>,
@@ -173,9 +174,9 @@ impl<C> Waiter<C> {
 
     /// Returns the request's parameters, with the TTL that a grant at `now` would have.
     ///
-    /// A client that receives its grant in a reply or a grant message gets the requested TTL. Any other client must
-    /// retry to collect the grant, and may have died. So it gets a [provisional lease](crate::unclaimed), whose TTL is
-    /// at most the time left for that retry.
+    /// A client that is blocked, or will be sent a grant message, gets the requested TTL. Any other client must retry
+    /// to collect the grant, and may have died. So it gets a [provisional lease](crate::unclaimed), whose TTL is at
+    /// most the time left for that retry.
     pub fn granted(&self, now: MonotonicMillis, max_ttl: MaxTtl) -> Acquire<'_> {
         let ttl = self.wait_state.unattended().map_or(self.ttl, |kept| {
             let left = kept.until.0.saturating_sub(now.0);
@@ -200,7 +201,8 @@ impl<C> Waiter<C> {
     }
 }
 
-/// Limits on the number of waiters. For `total` and `per_user`, a multi-key request counts once per lock.
+/// Limits on the number of waiters for single-server locks. For `total` and `per_user`, a multi-key request counts once
+/// per lock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
     /// `lock.max-waiters`: the limit for the whole server.

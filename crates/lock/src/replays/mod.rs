@@ -6,8 +6,8 @@
 //! hold.
 //!
 //! Entries have a fixed size, because they store randomly seeded hashes (fingerprints) instead of names. To save space,
-//! the end of a hold is recorded in its acquire's entry where possible. A lookup finds a wrong entry only if hashes
-//! collide: in at least 73 bits for a lookup by request id, or in 62 bits for a lookup by token.
+//! the end of a hold is recorded in its acquire's entry where possible. A lookup finds a wrong entry only if two
+//! fingerprints collide, and each has at least 62 bits.
 //!
 //! Entries are grouped by age into segments. At the memory limit the oldest segment is dropped early, which lowers
 //! [`Replays::window_ms`].
@@ -88,7 +88,8 @@ impl Replays {
             .map_or(KEPT_MS, |at| now.0.saturating_sub(at.0).min(KEPT_MS))
     }
 
-    /// The result of an earlier acquire with the same request id.
+    /// The recorded result of an earlier acquire with the same request id, or `Recorded::End` if its hold is known to
+    /// have been released since.
     pub(crate) fn acquire(
         &self,
         lock: Lock<'_>,

@@ -162,8 +162,8 @@ fn grant(asked: &Acquire<'_>, now: UnixMicros, fence: &mut Fence) -> Acquired {
     Acquired::Granted(token, grant_under(token, asked, now))
 }
 
-/// Builds the data to store for a grant. The token is a parameter because a multi-key grant uses one token for all
-/// locks.
+/// Builds the data to store for a grant. The caller chooses the token, for example so that a multi-key grant can use
+/// one token for all its locks.
 pub fn grant_under(token: Token, asked: &Acquire<'_>, now: UnixMicros) -> Write {
     let lease = lease(asked.mode.is_shared(), asked.ttl, now.as_millis());
     match asked.mode {

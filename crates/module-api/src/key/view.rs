@@ -183,7 +183,7 @@ impl KeyView<'_> {
     }
 }
 
-/// The scan callback that copies the first field and its value.
+/// The scan callback that copies the first field and its value, up to `MAX` bytes of each.
 unsafe extern "C" fn collect_field<const MAX: usize>(
     _key: *mut raw::RedisModuleKey,
     field: *mut raw::RedisModuleString,

@@ -1,7 +1,7 @@
 //! Write access to keys.
 //!
 //! Each write imitates the equivalent Redis command. It changes the key, replicates that command with absolute times,
-//! invalidates `WATCH`, and queues the command's keyspace notifications.
+//! invalidates `WATCH`, and queues keyspace notifications.
 
 use super::{Kind, OpenKey, READ_WRITE};
 use crate::api::api;
@@ -83,8 +83,8 @@ impl<'c> Key<'c> {
     fn fill(&mut self, bytes: &[u8]) {
         let mut len = 0;
         // SAFETY: the handle is open for writing, and the key is a string or empty. The server returns an unshared
-        // buffer of `len` bytes, and exactly that many are written. `bytes` cannot overlap it, because `self` is
-        // borrowed mutably.
+        // buffer of `len` bytes, and exactly that many are written. `bytes` cannot overlap it, because `self` is the
+        // only open key and is borrowed mutably.
         unsafe {
             api!(RedisModule_StringTruncate(self.view.raw, bytes.len()));
             let start = api!(RedisModule_StringDMA(

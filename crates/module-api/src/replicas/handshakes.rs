@@ -14,7 +14,7 @@ const MAX_SNAPSHOT_CLIENTS: usize = 1_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Command {
     Psync,
-    /// The fallback for a replica whose `PSYNC` is refused.
+    /// The predecessor of `PSYNC`, without partial resynchronization.
     Sync,
     Replconf,
 }
@@ -27,7 +27,8 @@ pub(super) struct Calls {
 }
 
 impl Calls {
-    /// Parses a line of `INFO commandstats`, where `calls` includes `failed_calls` but not `rejected_calls`.
+    /// Parses the value of an `INFO commandstats` field, where `calls` includes `failed_calls` but not
+    /// `rejected_calls`.
     pub(super) fn parse(line: &str) -> Option<Self> {
         let number = |name| -> Option<u64> {
             let mut fields = line.split(',');

@@ -6,7 +6,8 @@
 use crate::attempt::Attempt;
 use std::collections::{HashSet, VecDeque};
 
-/// The number of attempts to remember. Reordered messages arrive close together, so the most recent are enough.
+/// The number of attempts to remember. Reordered messages usually arrive close together, so only the most recent
+/// attempts are kept.
 const CAPACITY: usize = 10_000;
 
 /// The attempts that have ended most recently.

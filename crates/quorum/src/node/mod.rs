@@ -88,7 +88,7 @@ impl Memory {
         self.freed(now);
     }
 
-    /// Takes the list of waiters that have to be told that the lock is free.
+    /// Takes the list of waiters that have to be told that it is their turn.
     pub(crate) fn take_notifications(&mut self) -> Vec<Place> {
         self.queue.take_notifications()
     }
@@ -181,8 +181,8 @@ impl Node {
         })
     }
 
-    /// Handles `UNVOTE`: releases the attempt's hold, and remembers to refuse its `VOTE` if that arrives later. If the
-    /// attempt held the lock, returns its token and the lock's remaining state.
+    /// Handles `UNVOTE`: ends the attempt, and remembers to refuse its `VOTE` if that arrives later. If the attempt
+    /// holds the lock, returns its token and what remains of the lock without it. The caller must then update the key.
     pub fn unvote(
         &mut self,
         found: &Found<'_>,

@@ -7,9 +7,9 @@
 //! The queue grants nothing. A node may always refuse a vote, and a notification is only a hint, so a lost notification
 //! or a missing place costs time but not safety.
 //!
-//! A notified coordinator must request a vote within `keep_ms`. Otherwise the waiter loses its place until its next
-//! round, so that a dead client does not block the queue. A waiter that is silent for about ten times `keep_ms` is
-//! dropped too, so that monitoring shows no dead clients.
+//! Once notified, the first waiter must request a vote within `keep_ms`. Otherwise it loses its place until its next
+//! round, so that a dead client does not block the queue. Any waiter that is silent for about ten times `keep_ms` is
+//! dropped too, so that dead clients do not linger in monitoring.
 
 use lock::fence::Token;
 use lock::record::{Owner, OwnerBuf};
@@ -43,7 +43,7 @@ pub struct Waiter {
 #[derive(Clone, Copy, Debug)]
 pub struct Queued<'a> {
     pub owner: Owner<'a>,
-    /// The request's arrival time.
+    /// The request's arrival time, taken from the first token that it proposed (tokens are timestamps).
     pub since: Token,
     pub is_shared: bool,
 }
@@ -117,7 +117,7 @@ pub(super) struct Queue {
     ends: BTreeSet<(MonotonicMillis, Place)>,
     /// When to recheck the queue, because the lock may have expired by then.
     free_at: Option<MonotonicMillis>,
-    /// The waiters that still have to be sent a notification that the lock is free.
+    /// The waiters that still have to be told that it is their turn.
     notifications: Vec<Place>,
 }
 
@@ -207,7 +207,7 @@ impl Queue {
     }
 
     /// Drops timed-out waiters from the front of the queue. When a waiter times out, its coordinator is presumed dead.
-    /// So that coordinator's other waiters are dropped too, or each would block the queue for another timeout. Waiters
+    /// The coordinator's other waiters are then dropped too, or each would block the queue for another timeout. Waiters
     /// that have retried more recently than the timed-out one are kept.
     fn drop_silent(&mut self, now: MonotonicMillis) {
         while let Some((place, waiting)) = self.places.first_key_value()
@@ -259,7 +259,7 @@ impl Queue {
         })
     }
 
-    /// Takes the list of waiters that have to be told that the lock is free.
+    /// Takes the list of waiters that have to be told that it is their turn.
     pub(super) fn take_notifications(&mut self) -> Vec<Place> {
         std::mem::take(&mut self.notifications)
     }

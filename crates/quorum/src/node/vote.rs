@@ -182,10 +182,10 @@ impl Memory {
         self.notify_next(found);
     }
 
-    /// Replaces the token `from` of this attempt's hold by `to`, which may be lower.
+    /// Handles `SETTLE`: changes the token of this attempt's hold from `from` to `to`, which may be lower.
     ///
-    /// If the lock is free, or the attempt holds it under yet another token, the message is late and changes nothing:
-    /// another owner may have had the lock since.
+    /// Refuses unless the attempt holds the lock with one of these two tokens. The message may be late, and another
+    /// owner may have had the lock in the meantime.
     pub(crate) fn settle(
         &mut self,
         found: &Found<'_>,
@@ -248,8 +248,8 @@ impl Memory {
             .make(ballot.attempt, ballot.is_shared, ballot.ttl, now);
     }
 
-    /// Whether the current holders, the in-memory copies of leases (`promises`) and the single-server waiters allow a
-    /// grant. Waiters in `self.queue` are not considered.
+    /// Whether the lock is available to `ballot`: no holder or promise (an in-memory copy of a lease) conflicts with
+    /// it, and no single-server request such as `LOCK.ACQUIRE` is waiting. Ignores the quorum waiters in `self.queue`.
     fn has_room(&self, found: &Found<'_>, ballot: &Ballot<'_>) -> bool {
         let now = found.now.monotonic.as_millis();
         !found.is_queued

@@ -16,7 +16,7 @@ pub(crate) enum Member {
 }
 
 impl Member {
-    /// The token that the node granted, unless a `SETTLE` is pending.
+    /// The token that the node granted. `None` while the node is `Settling`.
     pub(super) fn granted(&self) -> Option<Token> {
         match self {
             Self::Replied(NodeReply::Granted(token)) => Some(*token),

@@ -17,7 +17,7 @@ pub enum Request {
         /// The id of this round. Each retry of the request gets a new one.
         attempt: Attempt,
     },
-    /// Renew the lease for `ttl` from now. If `token` is given, the hold must have it.
+    /// Renew the lease for at least `ttl` from now. If `token` is given, the hold must have it.
     Renew { ttl: Ttl, token: Option<Token> },
     /// Release the lock. If `token` is given, the hold must have it.
     ///

@@ -22,8 +22,8 @@
 //! - [`Unvote`](Message::Unvote): ends the attempt and releases its hold, including re-entries.
 //! - [`Renew`](Message::Renew): returns `Renewed`, which restarts the lease, `NotYours` or `NoLock`. A single-server
 //!   hold gives `NotYours`, and other readers' shares give `NoLock`.
-//! - [`Relock`](Message::Relock): grants a free lock, or a share beside other readers, with exactly this token and
-//!   attempt, if less than `within` has passed on the node's clock since its `NoLock`.
+//! - [`Relock`](Message::Relock): grants the lock with exactly this token and attempt, if it is available in the
+//!   requested mode and less than `within` has passed on the node's clock since its `NoLock`.
 //! - [`Release`](Message::Release): returns `Released`, which ends the hold's attempt, `NotYours` or `NoLock`. A
 //!   single-server hold gives `NotYours`.
 //!

@@ -61,7 +61,7 @@ struct World {
     fault: Option<Fault>,
     attempts: u64,
     highest: Option<Token>,
-    /// The number of grants and renewals that depended on an overdue reply.
+    /// The number of grants and renewals whose deciding reply was overdue.
     late_grants: usize,
 }
 
@@ -96,7 +96,7 @@ impl World {
         }
     }
 
-    /// Runs the history. Returns the number of grants and renewals that depended on overdue replies, or the violated
+    /// Runs the history. Returns the number of grants and renewals whose deciding reply was overdue, or the violated
     /// invariant.
     fn run(mut self) -> Result<usize, &'static str> {
         while self.attempts < ATTEMPTS {

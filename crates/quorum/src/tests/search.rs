@@ -858,7 +858,7 @@ impl World {
 /// Separates the data of different rounds in a hash.
 const LINK: u64 = 1 << 40;
 
-/// A quick hash of many small numbers.
+/// A fast, non-cryptographic hasher for sequences of integers.
 #[derive(Default)]
 pub(super) struct Digest(u64);
 

@@ -1,9 +1,9 @@
 //! A model checker for waiting: explores the orders in which clients can queue for a lock, acquire it and release it.
 //! Small setups are searched exhaustively, and larger ones by random walks.
 //!
-//! The model uses the production code for `Round`, `Turn` and the nodes' decisions. Messages are delivered in order,
-//! and are lost only if their client dies. A waiter retries only when it is notified, so a missing notification shows
-//! up as a waiter that is stuck in a final state.
+//! The model uses the production code for `Round`, `Turn` and the nodes' decisions. Messages between a live client and
+//! a live node are delivered in order, and never lost. A waiter retries only when it is notified, so a missing
+//! notification shows up as a waiter that is stuck in a final state.
 //!
 //! Time passes only when nothing else can happen. Then the leases and queue entries of dead clients expire.
 //!
@@ -12,8 +12,8 @@
 //! Invariants:
 //!
 //! * Two clients never hold the lock at once, unless both are readers.
-//! * In the end, every waiter that did not die or give up has had the lock, and no hold or queue entry remains.
-//! * At least one of the non-blocking clients gets the lock, and no queue entry remains.
+//! * With blocking clients, each one that does not die or give up gets the lock, and no hold or queue entry remains.
+//! * With non-blocking clients, at least one gets the lock, and no queue entry remains.
 
 use super::node::{Node, Sender};
 use super::search::{Digest, Hashed};

@@ -94,9 +94,10 @@ impl Clients {
         ]
     }
 
-    /// Whether the primary is in a quiet time (a long pause in grants). Call this once the job has freed its lock. In a
-    /// quiet time, asserts that the waiter is still queued for that lock, and otherwise that the waiter gets it. The
-    /// much shorter pause after the server was frozen does not count as a quiet time.
+    /// Whether the primary is in a quiet time, a long pause in grants. The short pause after a freeze does not count.
+    ///
+    /// Call this once the job has freed its lock. Asserts that the waiter is still queued if there is a quiet time, and
+    /// that it gets the lock if there is none.
     fn is_in_quiet_time(&mut self, primary: &Server) -> bool {
         let left: i64 = field(primary, "lock_quiet_ms").parse().unwrap();
         if left > MAX_TTL / 4 {

@@ -208,7 +208,7 @@ pub(super) fn others_ask_while_the_links_are_down(site: &mut Deployment) {
     ok(primary, "ACL SETUSER stray on >secret +ping +replconf");
     let stray = site.build().start();
     ok(&stray, "CONFIG SET masteruser stray masterauth secret");
-    // Start the snapshot at once, so that it does not prolong the outage.
+    // The links stay down until `redis-cli --rdb` has its snapshot, so let the primary send that without delay.
     ok(primary, "CONFIG SET repl-diskless-sync-delay 0");
     take_links_down(site);
     follow(&stray, primary.port());

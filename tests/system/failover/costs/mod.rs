@@ -37,7 +37,7 @@ enum On {
 
 type Event = (On, Layout, u64, fn(&mut Deployment));
 
-/// The first cell of each table row, and the scenarios that test it.
+/// Each event in the cost table of `docs/guarantees.md`, in order, with the scenarios that test it.
 #[rustfmt::skip]
 const ROWS: &[(&str, &[Event])] = {
     use Layout::{AppendOnly, Cluster, Durable, Pair, Plain, Sentinel, Snapshots, TwoShards};

@@ -22,9 +22,10 @@ const MAX_COUNT: usize = 3;
 struct Held {
     token: i64,
     count: usize,
-    /// When the successful acquire request was sent.
+    /// When the successful acquire request was sent. For a grant announced by a `NOTIFY` message, this is the first
+    /// attempt that may have been granted.
     sent: u64,
-    /// When the lease ends by the client's clock.
+    /// When the lease ends by the client's clock. Ignored once `watched` is set.
     deadline: u64,
     /// The connection that asked for `WATCHDOG`.
     watched: Option<Raw>,
@@ -182,8 +183,8 @@ impl<'a> Client<'a> {
         Ok(())
     }
 
-    /// Returns `Lost` if the hold's `WATCHDOG` connection has failed or, without such a connection, its lease has
-    /// ended.
+    /// Returns `Lost` if the client can no longer rely on its hold. A `WATCHDOG` hold counts until its connection
+    /// fails, and any other hold until its deadline.
     fn check_lease(&self, held: &mut Held) -> Result<(), Lost> {
         let is_held = match &mut held.watched {
             Some(connection) => succeeded(self.requests.ping(connection))?,

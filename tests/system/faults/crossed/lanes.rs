@@ -12,7 +12,8 @@ pub(super) const TTL: u64 = 3_500;
 
 pub(super) const CLIENTS_PER_LANE: usize = 3;
 
-/// The hash tag of all keys. It puts them in one slot, so that every migration or failover affects all locks.
+/// The hash tag of the lanes' locks and counters. It puts them in one slot, so that they migrate and fail over
+/// together.
 pub(super) const TAG: &str = "{crossed}";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -109,7 +109,7 @@ impl<'a> Requests<'a> {
             reply => {
                 self.failure(&request, reply.as_ref());
                 // Switch to a new owner. `LOCK.MACQUIRE` has no request id, so if the failed attempt was granted, a
-                // retry would wait for the owner's own lock.
+                // retry would conflict with the owner's own locks.
                 if self.lane.style == Style::Several {
                     self.change_owner();
                 }

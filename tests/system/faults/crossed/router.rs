@@ -12,13 +12,13 @@ const MAX_REDIRECTS: usize = 3;
 #[derive(Default)]
 pub(super) struct Router {
     connections: HashMap<u16, Raw>,
-    /// The port that got the last request.
+    /// The port that was tried last.
     last: u16,
 }
 
 impl Router {
-    /// Sends a request and follows redirects. Returns `None` if an open connection broke, in which case the request may
-    /// have run. A failure to connect is returned as an `UNREACHABLE` error reply.
+    /// Sends a request and follows redirects. Returns `None` if an open connection broke or timed out, in which case
+    /// the request may have run. A failure to connect is returned as an `UNREACHABLE` error reply.
     pub(super) fn call(&mut self, port: u16, request: &str) -> Option<Reply> {
         let mut reply = self.call_at(port, request)?;
         for _ in 0..MAX_REDIRECTS {

@@ -153,7 +153,7 @@ impl Stage {
         (seat.granted_at, seat.is_pinned) = (sent, is_pinned);
     }
 
-    /// Tells new holders to keep their locks, and waits until every [`Lane`] has such a holder.
+    /// Enters `Phase::Pin`, and waits until every [`Lane`] has a holder that has been told to keep its lock.
     pub(super) fn pin_holders(&self) {
         self.enter(Phase::Pin);
         self.wait_for_lanes("a holder", |_, seats| {

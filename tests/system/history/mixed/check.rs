@@ -198,8 +198,8 @@ struct Hold {
 /// The request that the server is executing, and its effects so far.
 struct Running {
     op: usize,
-    /// The locks that the request released, renewed or deleted. The value is true if the change could also have another
-    /// cause, such as expiry.
+    /// The locks whose release, renewal or deletion is attributed to this request. The value is true if something else,
+    /// such as expiry, could also explain the change.
     did: BTreeMap<usize, bool>,
 }
 
@@ -209,7 +209,7 @@ struct Checker<'h> {
     began: Vec<Option<usize>>,
     marks: Vec<Option<usize>>,
     grants: BTreeMap<i64, Grant>,
-    /// The token that each request was granted.
+    /// For each request, the token that it is known to have been granted.
     tokens: Vec<Option<i64>>,
     /// For each request that is listed in a `Grant::maybe`, the index of the first event at which it may have been
     /// granted.
@@ -592,8 +592,8 @@ impl<'h> Checker<'h> {
             if made < low || made > high {
                 return self.wrong(Rule::Lease, at, "a lease that is too short or too long");
             }
-            // The server's clock read `made` at this event. That clock can run up to `ahead` ms fast and then step
-            // back, so allow that margin before `spread_times` derives bounds for the neighbouring events.
+            // `made` is the server's time at this event. Its clock can lead by up to `ahead` ms and then step back,
+            // so allow that margin before `spread_times` derives bounds for the neighbouring events.
             self.low[at] = low.max(made - ahead);
             self.high[at] = high.min(made + ahead);
         }

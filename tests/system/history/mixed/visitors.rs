@@ -191,7 +191,7 @@ impl Visitors {
 }
 
 impl Wish {
-    /// Builds an acquire attempt.
+    /// Builds an acquire attempt. If a visitor that uses `QUEUE` is leaving, this is a withdrawal with `QUEUE 0`.
     fn question(&self, owner: &str, random: &mut Random) -> Letter {
         let keep = self.keep.map(|keep| if self.is_leaving { 0 } else { keep });
         let waits = keep.is_none() || keep != Some(0) && random.chance(30);
@@ -375,8 +375,8 @@ impl Run<'_> {
         }
     }
 
-    /// Handles a `NOTIFY` message, which contains the id of a granted request. If a client is still waiting for that
-    /// request, it sends the acquire again to fetch its token.
+    /// Handles a `NOTIFY` message, which contains the id of a request to retry. If a client is still waiting for that
+    /// request, it sends the acquire again.
     fn heard(&mut self, message: &Reply) {
         let id = message.items()[2].as_text();
         let is_meant = |visitor: &Visitor| {

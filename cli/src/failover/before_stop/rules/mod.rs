@@ -2,9 +2,9 @@
 //! I/O and reads no clock.
 //!
 //! Several servers of a shard can run their hooks at the same time, and the hooks do not communicate. Instead they take
-//! turns, using the primary's clock. Each second is assigned to one connected replica, whose turn to stop is the start
-//! of that second. The primary may begin a failover only in the middle of a second. The gaps give each hook time to see
-//! the effect of the previous one.
+//! turns, using the primary's clock. Each second is assigned to one connected replica, which may stop at the start of
+//! that second. The primary may begin a failover only in the middle of a second. The gaps between turns give each hook
+//! time to see the effect of the previous one.
 
 #[cfg(test)]
 mod tests;
@@ -220,8 +220,8 @@ pub(super) fn next_step(report: &Report, progress: &Progress) -> Step {
 
 fn as_primary(report: &Report, primary: &Primary, progress: &Progress) -> Step {
     let is_replacing = |one: &Sentinel| one.names_primary && one.is_failing_over;
-    // Before a failover, wait one second per replica. Each replica that is also shutting down then gets its turn to
-    // stop, and so is not promoted.
+    // Replicas that are shutting down take turns to stop, one per second. Wait a full round before the failover, to
+    // give them a chance to stop before one of them is promoted.
     let round = Duration::from_secs(primary.connected as u64);
     if matches!(report.layout, Layout::Plain) {
         Step::GiveUp(Obstacle::ClientsWouldStay)
@@ -249,7 +249,7 @@ fn obstacle_to_failover(
     primary: &Primary,
     progress: &Progress,
 ) -> Option<Obstacle> {
-    // Sentinel may promote any replica whose priority is not 0.
+    // Treat every replica whose priority is not 0 as a possible successor, since Sentinel makes its own choice.
     let candidates = || report.replicas.iter().filter(|one| one.is_candidate);
     let is_stale = |one: &Sentinel| one.replicas_live < one.replicas_up.max(candidates().count());
     // Require one more replica than `min-replicas-to-write`, if the shard has that many. One of them will be promoted,
@@ -304,8 +304,8 @@ fn as_replica(report: &Report, own: Replica, rank: usize, progress: &Progress) -
     if report.known <= report.needed {
         return Step::GiveUp(Obstacle::NoSpareReplica);
     }
-    // Check that the primary has enough other replicas for `min-replicas-to-write`. Its own count still includes
-    // replicas that are frozen or saving before a shutdown, so count only those that also reply to us.
+    // Check that the primary would still meet `min-replicas-to-write` without this replica. The primary's count can
+    // include replicas that are frozen or saving before a shutdown, so count only those that also reply to us.
     let linked = report.linked_replicas();
     let others = primary.in_sync.saturating_sub(own.is_linked.into());
     if others.min(linked) < report.needed {

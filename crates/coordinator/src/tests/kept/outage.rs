@@ -202,8 +202,8 @@ fn only_a_temporary_error_causes_a_resend() -> Verdict {
 }
 
 /// A client acquires a lock on nodes 0 and 1, and releases it while node 0 is down. Only node 1 confirms the release.
-/// The coordinator follows up with `UNVOTE` only if a majority confirms, so it has to resend the release itself to
-/// node 0. It must do so only if the release has a token, since it could otherwise end the owner's next hold.
+/// That is no majority, so the coordinator sends no `UNVOTE`. Instead it resends the release to node 0, provided that
+/// the release has a token. A release without one could end the owner's next hold.
 #[test]
 fn a_lock_on_a_bare_majority_is_released_on_the_returning_node_only_by_its_token() -> Verdict {
     for (sends_tokens, expected) in [(true, Ok(())), (false, Err(BLOCKED))] {

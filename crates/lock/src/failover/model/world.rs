@@ -1,7 +1,7 @@
 //! Simulates one lock on servers that replicate as Redis does, using the real `Failover`, `Quiet` and `Fence`.
 //!
 //! The failover rules rely on the assumptions in `docs/guarantees.md`. A comment with "Assumption:" marks code that
-//! keeps a history from breaking an assumption.
+//! keeps the simulation within those assumptions.
 
 use crate::failover::{
     Failover, MAX_CLOCK_OFFSET_MS, NewPrimary, OldPrimary, Position, Proof, Replication,
@@ -30,7 +30,7 @@ pub(super) struct Layout {
 /// An event in a history. The first field is the server's index, except in `Wait`.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
-    /// Milliseconds pass, and replication goes on.
+    /// Advances the clock by this many milliseconds, while replication continues.
     Wait(u64),
     Acquire(usize),
     Renew(usize),
@@ -119,8 +119,8 @@ struct Server {
     acks: [Option<Ack>; 5],
     /// Whether this primary is writing to its replicas to get fresh acknowledgements.
     asks_replicas: bool,
-    /// When this primary last had enough replicas and no suspicion of having been replaced. Also stores the offset that
-    /// those replicas had acknowledged.
+    /// The last time this primary was sure of its role and had enough replicas, and the offset that a majority had
+    /// reached by then.
     last_contact: Option<Ack>,
     /// Whether this primary had enough replicas when it last counted them. The value can be stale after a freeze.
     has_majority: bool,
@@ -446,8 +446,8 @@ impl World {
             .servers
             .get_disjoint_mut([at, from])
             .expect("two servers");
-        // A replica that followed another primary and then restored an up-to-date backup looks as if it had never left.
-        // Assumption: no such replica returns within `QUIET` ms of the primary losing its replicas.
+        // A replica can hide that it followed another primary, by restoring an up-to-date backup of `source`.
+        // Assumption: no such replica returns within `QUIET` ms of `source` losing its replicas.
         let is_disguised = replica.has_forgotten
             && replica.data.history == source.data.history
             && source.last_contact.is_some_and(|contact| {
@@ -519,9 +519,9 @@ impl World {
         let Some(proof) = self.proof.filter(|_| self.is_quiet(at)) else {
             return;
         };
-        // With more than three servers, a primary other than the old and the new one could renew the lease without
-        // either of them noticing. Assumption: that does not happen during a planned failover, so skip this step if it
-        // did.
+        // With more than three servers, a third primary could renew the lease unnoticed by the old and the new one.
+        // Assumption: planned failovers exclude this case. So the model does not present the proof if a third primary
+        // made the latest renewal.
         let is_third = |id| id != proof.end.id && id != proof.successor;
         if self.layout.servers > 3 && self.renewed_in.is_some_and(is_third) {
             return;

@@ -29,7 +29,8 @@ pub(super) struct Question {
     began: usize,
     /// The index of the event until which the request is definitely queued because of this attempt.
     stays: usize,
-    /// The index of the event from which this attempt definitely no longer keeps the request queued.
+    /// The index of the event by which the request has definitely left the queue, unless another attempt keeps it
+    /// there.
     gone: usize,
 }
 
@@ -172,8 +173,8 @@ impl Checker<'_> {
         Some((self.began[first]?, last.began))
     }
 
-    /// Whether the request identified by `of` definitely ended less than `REMEMBERED` ms before event `at`. `ends`
-    /// maps the identifier of each finished acquire or release to the event at which it ended.
+    /// Whether the server must still remember a request at event `at`, because it definitely ended less than
+    /// `REMEMBERED` ms earlier. `ends[of]` is the event at which it ended, if that is known.
     pub(super) fn is_remembered<K: Ord>(
         &self,
         ends: &BTreeMap<K, usize>,
@@ -248,7 +249,7 @@ impl Checker<'_> {
         copies.iter().map(|(began, op)| (*began, &self.ops()[*op]))
     }
 
-    /// Whether the release `op` has the same `REQID` as an earlier release, and so gets the same reply.
+    /// Whether the release `op` has the same `REQID` as an earlier release, so that the server may repeat that reply.
     pub(super) fn is_repeated(&self, op: usize) -> bool {
         let release = &self.ops()[op];
         matches!(release.ends, Some(Named::Request(_)))
@@ -276,7 +277,8 @@ impl Checker<'_> {
         grant.request.is_some() && self.copies_of(grant.first).any(|(_, copy)| is_gone(copy))
     }
 
-    /// Whether a hold's new `deadline` is explained by a retry, or by an undelivered reply to a `QUEUE` request.
+    /// Whether a hold's new `deadline` is explained by a retry, which restarts the lease, or by an undelivered reply to
+    /// a `QUEUE` request, which can set the lease to the `QUEUE` time.
     pub(super) fn is_asked_again(&self, at: usize, hold: &Hold, deadline: i64) -> bool {
         let mut arrived = self.history.events[..at].iter();
         let last = arrived.rposition(|event| matches!(event.what, What::Began(_)));
