@@ -135,6 +135,12 @@ impl Raw {
         }
     }
 
+    /// Closes the sending half of the connection. The server sees a disconnect, but earlier replies can still be read.
+    pub fn close_sending(&self) {
+        let socket = self.stream.get_ref().socket();
+        socket.shutdown(Shutdown::Write).expect("an open socket");
+    }
+
     /// Closes the connection immediately.
     pub fn close(self) {
         // The server may have closed the connection already.

@@ -407,20 +407,28 @@ on_every_server! {
         let quorum = Quorum::start(flavour, 5);
         let (coordinator, others) = quorum.split_first().unwrap();
         assert_eq!(coordinator.call("LOCK.QINFO k").field("reachable"), 5);
-        let slow = pause(others);
-        let mut client = coordinator.raw();
-        client.send(("LOCK.QACQUIRE", "k", "o", LONG));
-        wait_asking(coordinator, 1);
-        // Suspend the coordinator, so that it sees the votes and the disconnect together.
-        let busy = coordinator.pause();
-        drop(slow);
-        wait_until("the lock on all other nodes", || {
-            others.iter().all(|node| held(node, "o").is_some())
+        wait_until("a disconnect before the reply", || {
+            let slow = pause(others);
+            let mut client = coordinator.raw();
+            client.send(("LOCK.QACQUIRE", "k", "o", LONG));
+            wait_asking(coordinator, 1);
+            // Suspend the coordinator, so that it sees the votes and the disconnect together.
+            let busy = coordinator.pause();
+            drop(slow);
+            wait_until("the lock on all other nodes", || {
+                others.iter().all(|node| held(node, "o").is_some())
+            });
+            client.close_sending();
+            drop(busy);
+            // A coordinator that was suspended just before a timer can read the votes first, and send the grant.
+            let reply = client.try_read();
+            if let Ok(grant) = &reply {
+                assert_eq!(coordinator.call(("LOCK.QRELEASE", "k", "o", "TOKEN", token(grant))), 1);
+            }
+            wait_asking(coordinator, 0);
+            wait_free(&quorum);
+            reply.is_err()
         });
-        client.close();
-        drop(busy);
-        wait_asking(coordinator, 0);
-        wait_free(&quorum);
     }
 
     fn a_waiter_at_a_server_that_becomes_a_replica_is_told(flavour) needs(replicaof) {
