@@ -21,7 +21,7 @@ pub(crate) enum Error {
     Unguardable(Printable, &'static str),
     #[error("ERR command '{0}' failed, and the server does not say why")]
     Unanswered(Printable),
-    /// The error of a command that ran under `LOCK.GUARD`, forwarded with its error code.
+    /// An error that Valkey deferred for a command under `LOCK.GUARD`. The text includes the error code.
     #[error("{0}")]
     OfServer(String),
     /// Memory is full. The text matches the server's own error.

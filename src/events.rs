@@ -19,7 +19,7 @@ pub(crate) struct Subscriptions {
     clients: Subscription,
     /// Removed and overwritten keys. Available since Redis 7.2.
     changes: Subscription,
-    /// Each iteration of the event loop.
+    /// Event loop events, which the server sends before and after it sleeps.
     sleeps: Subscription,
     /// Whether this Valkey version can leave a client in the wrong database after a module receives a keyspace event.
     /// If so, the `changes` subscription is used instead of most keyspace events.
@@ -132,7 +132,8 @@ impl Subscriptions {
         self.idle(needs).next().is_some()
     }
 
-    /// Stops the subscriptions that are no longer needed. Must not be called from an event handler.
+    /// Stops each subscription that is no longer needed, if the server supports ending it. Must not be called from an
+    /// event handler.
     pub(crate) fn stop_idle<M: Module>(&mut self, ctx: Context<'_>, needs: Needs) {
         self.idle(needs).for_each(|idle| idle.stop::<M>(ctx));
     }

@@ -128,8 +128,8 @@ impl Module for Locks {
                 orphans.connection_closed(ClientId(id), monotonic_clock().as_millis());
             }
             Event::Cron => self.on_cron(ctx),
-            // A grant's Pub/Sub message must wait until the grant is in the AOF. Marking the messages as ready now is
-            // safe: the server writes the AOF before it sleeps, and the timer that publishes them runs only afterwards.
+            // A grant's Pub/Sub message must wait for the AOF as a reply does. The messages can be marked as ready now,
+            // because their timer runs only after the AOF flush that the server attempts before it sleeps.
             Event::BeforeSleep => {
                 self.engine.announcements.mark_stored();
                 return false;
@@ -193,8 +193,8 @@ impl Module for Locks {
 /// small batches, and no new batch starts once the budget is used up.
 const TIME_BUDGET_US: u64 = 1_000;
 
-/// The maximum number of Pub/Sub notifications sent to quorum coordinators in one batch, chosen to take at most a
-/// millisecond.
+/// The maximum number of Pub/Sub notifications sent to quorum coordinators in one batch. The aim is to keep a batch
+/// within a millisecond.
 const NOTIFICATIONS_AT_ONCE: usize = 1_000;
 
 impl Locks {
@@ -273,7 +273,7 @@ impl Locks {
         self.full.review(ctx);
         self.deprecated.warn_of_missing_coordinator(ctx);
         // A primary that was frozen for a while pauses grants, in case a failover replaced it meanwhile. The pause
-        // helps only with `min-replicas-to-write`: without it, the server would not notice that its replicas have left.
+        // helps only with `min-replicas-to-write`: without it, grants would resume even if the replicas have left.
         let can_be_replaced = self.engine.max_ttl.millis() > 0
             && self.quiet.replicas == Replicas::Needed
             && !ctx.is_replica();

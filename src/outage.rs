@@ -8,7 +8,7 @@ use module_api::{Context, call};
 /// The key for write probes. A user's key of the same name is not harmed, since the probes change nothing.
 const PROBE_KEY: &[u8] = b"redis-lock:doctor";
 
-/// Returns a `LOCK.DOCTOR` line with the cause if the server cannot grant locks because it refuses or delays writes.
+/// If the server refuses or delays writes, and so cannot grant locks, returns a `LOCK.DOCTOR` line that says why.
 pub(crate) fn describe(ctx: Context<'_>, locks: &Locks) -> Option<String> {
     cause(ctx, locks).map(|cause| format!("This server grants no locks now: {cause}"))
 }

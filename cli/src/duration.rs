@@ -6,8 +6,8 @@ use std::time::Duration;
 /// overflow.
 const MAX: Duration = Duration::from_secs(10 * 366 * 86_400);
 
-/// Parses `500ms`, `30s`, `1h30m` or `PT5M`, in either letter case. Rejects a bare number other than 0, because it
-/// means seconds to `flock` but milliseconds to the module.
+/// Parses a duration such as `500ms`, `30s`, `1h30m` or `PT5M`. Ignores letter case, but rejects an `M` that could mean
+/// months. Also rejects a bare number other than 0, because it means seconds to `flock` but milliseconds to the module.
 pub(crate) fn with_unit(text: &str) -> Result<Duration, String> {
     let lower = text.to_ascii_lowercase();
     let time_of_iso = lower.strip_prefix("pt");

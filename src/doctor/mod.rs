@@ -1,7 +1,7 @@
 //! Builds the report of `LOCK.DOCTOR`.
 //!
-//! Lines that begin with [`NOTE`] are informational. Each other line describes a problem and its remedy, or says that
-//! there is no problem.
+//! Lines that begin with [`NOTE`] are informational. Every other line describes a problem, usually with a remedy, or
+//! says that there is no problem.
 
 mod advice;
 pub(crate) mod replicated;

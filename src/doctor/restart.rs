@@ -87,8 +87,8 @@ fn load_argument<'s>(startup: &'s Startup, name: &str) -> Option<&'s str> {
         })
 }
 
-/// Returns a note for each `replicaof` outside the main configuration file. A restart would bring back that role after
-/// a failover, because `CONFIG REWRITE` saves the new role only in the main file.
+/// Returns a note for each `replicaof` outside the main configuration file. After a failover, a restart could bring
+/// back the old role, because `CONFIG REWRITE` changes only the main file.
 pub(super) fn fixed_role(startup: &Startup) -> Vec<String> {
     let lines = elsewhere(startup).filter(|(line, _)| line.name == "replicaof");
     lines

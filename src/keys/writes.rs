@@ -17,9 +17,9 @@ pub(super) enum Writable {
     NotHere,
 }
 
-/// Tests whether `key` can be written, by calling `PEXPIREAT key 1 GT`. That counts as a write, although `GT` keeps it
-/// from changing the expiry. A cluster node refuses it if the slot has moved, or if the slot is migrating and the key
-/// is already gone.
+/// Tests whether `key` can be written, by calling `PEXPIREAT key 1 GT`. The server checks it like any write command,
+/// but `GT` keeps it from changing the expiry. A cluster node refuses it if the slot has moved, or if the slot is
+/// migrating and the key is already gone.
 pub(super) fn probe_write(ctx: Context<'_>, key: &[u8]) -> Writable {
     match probe(ctx, key) {
         Value::Error(_, kind) if is_about_server(kind) => Writable::NotNow,

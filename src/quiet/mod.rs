@@ -65,8 +65,8 @@ impl Locks {
         self.write_markers(ctx);
     }
 
-    /// Ends the pauses in granting and voting (the quiet times) if the server is starting from an AOF that is known to
-    /// be complete.
+    /// If the server is starting from an AOF that is known to have all locks, ends the pause in granting (the quiet
+    /// time). Likewise ends the pause in voting if the AOF is known to have all votes.
     pub(crate) fn on_loading(&mut self, ctx: Context<'_>, begins_aof: bool) {
         if begins_aof && let Some(file) = self.quiet.safe_file.take() {
             if file.has_all_locks {

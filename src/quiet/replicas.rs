@@ -47,7 +47,7 @@ impl Locks {
         isolation.asked_to_sync(from(), clocks());
     }
 
-    /// Reads the replication state. `None` unless this is a primary with `lock.max-ttl` and `min-replicas-to-write`.
+    /// Reads the replication state. Returns `None` on a replica, or if `lock.max-ttl` or `min-replicas-to-write` is 0.
     fn replication(&self, ctx: Context<'_>) -> Option<Replication> {
         let is_protected =
             self.quiet.replicas == Replicas::Needed && self.engine.max_ttl.millis() > 0;

@@ -1,6 +1,6 @@
 //! Reads the server settings that determine the quiet time, the pause in granting locks after a restart or failover.
 //!
-//! If `CONFIG` is disabled or renamed, the fallbacks err towards a longer wait.
+//! If `CONFIG` is disabled or renamed, each duration falls back to the longer of its default and its startup value.
 
 use crate::doctor::startup::Startup;
 use lock::failover::Timing;

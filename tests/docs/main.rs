@@ -193,7 +193,7 @@ fn split(command: &str) -> Words {
     Words(words)
 }
 
-/// A reply as `redis-cli --no-raw` shows it, without spaces at the end of a line.
+/// Formats a reply in the style of `redis-cli --no-raw`, without spaces at the end of a line.
 fn show(reply: &Reply, indent: &str) -> String {
     match reply {
         Reply::Simple(text) => text.clone(),

@@ -19,14 +19,14 @@ const LOCKS: usize = 500;
 const WAITED_FOR: usize = 25;
 /// `WATCHDOG` locks per round.
 const WATCHED: usize = 25;
-/// A ttl that outlasts a round and one that expires during it, in milliseconds.
+/// A ttl that outlasts a round, in milliseconds. A lease of `BRIEF` milliseconds expires during the round.
 const LONG: u64 = 60_000;
 const BRIEF: u64 = 5;
 /// How much `used_memory` may vary over the second half of the run, in bytes. In a run of ten million operations, this
 /// allows a leak of one byte per 100 operations.
 const FLAT: u64 = 50_000;
 /// The allowed growth of resident memory over the second half of the run, in bytes. Resident memory fluctuates by whole
-/// pages, so `run` compares the lowest of that half's earlier samples with the lowest of its later ones.
+/// pages, so `run` splits the samples into an early and a late group, and compares the minimum of each.
 const FLAT_RESIDENT: u64 = 1024 * 1024;
 /// The number of memory samples.
 const SAMPLES: usize = sized(10, 2);

@@ -15,8 +15,8 @@ pub(crate) struct Listed {
     pub(crate) address: Address,
     /// The error that the coordinator reports for this node, unless it is `NOPERM`.
     pub(crate) fault: Option<String>,
-    /// How long the node took for its last slow reply to a vote request. `None` unless the coordinator currently
-    /// considers the node slow.
+    /// The latency of the node's last late vote on an acquire, renewal or release. `None` unless the coordinator
+    /// currently considers the node slow.
     pub(crate) slow_vote_ms: Option<i64>,
 }
 

@@ -5,8 +5,8 @@ use super::member::Member;
 use crate::deployment::discovery::{Electorate, Link};
 use crate::deployment::node_table::{Line, NodeTable};
 
-/// Returns whether the cluster or the operator would replace a crashed primary, which is the first of `members`. Also
-/// reports replicas that follow another replica, and sets each replica's `is_barred`.
+/// Returns who would replace the primary if it crashed: the cluster or the operator. The primary is the first of
+/// `members`. Also reports replicas that follow another replica, and sets each replica's `is_barred`.
 pub(super) fn judge(members: &mut [Member], electorate: &Electorate) -> Replacement {
     let Some((primary, replicas)) = members.split_first_mut() else {
         return Replacement::ByHand;

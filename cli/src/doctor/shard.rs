@@ -88,8 +88,8 @@ pub(super) fn judge(members: &mut [Member], replacement: Replacement) -> Cost {
     Cost::new(&victim.unwrap_or_default(), members, two_holders, &pause).and(restart_loss(members))
 }
 
-/// Warns of replicas that follow another replica. The warning advises `REPLICAOF`, which does not work in a cluster.
-/// The first member is the primary.
+/// Warns of replicas that follow another replica. Do not call it for a cluster, because the warning advises
+/// `REPLICAOF`, which cluster nodes reject.
 pub(super) fn warn_of_chains(members: &mut [Member]) {
     // Take the primary's address from a direct replica. The address that the doctor used may be a
     // socket or a loopback address.

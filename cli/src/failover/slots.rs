@@ -35,8 +35,8 @@ pub(super) fn check(shard: &mut Shard, successor: &Address, checks: &mut Checks)
 /// Returns the slots that are migrating or importing on `primary` but not on `replica`, each with instructions for
 /// finishing the migration.
 fn unknown_to(replica: &mut Server, primary: &mut Server) -> Result<Vec<(u16, String)>> {
-    // Valkey replicates a slot's migration state, with a small delay. So on Valkey, report a slot only if the replica
-    // lacks that state in every poll.
+    // Since 8.0, Valkey replicates a slot's migration state, with a small delay. So on Valkey, report a slot only if
+    // the replica lacks that state in every poll.
     let replicates_slot_state = !primary.info()?.field("valkey_version").is_empty();
     let (mut table, mut unknown) = poll(replica, primary)?;
     for _ in 1..MAX_POLLS {

@@ -113,7 +113,7 @@ impl Scanner {
             match command {
                 "SCAN" | "LOCK.INFO" => snapshot.add_gap(problem),
                 // "unknown command" suggests that the module is missing, so mark the list of locks as incomplete.
-                // LOCK.INFO would fail too, but it is never sent if the database is empty.
+                // LOCK.INFO would fail too, but it is sent only if there is a key to inspect.
                 "LOCK.WATCHED" if refusal.contains("unknown command") => snapshot.add_gap(problem),
                 _ => snapshot.problems.push(problem),
             }
@@ -179,7 +179,8 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Reads the statistics and the slow log. Returns the keys of contended and watched locks.
+    /// Reads the statistics and the slow log. Returns the keys of up to `most_shown` contended locks, followed by the
+    /// keys in `watches`.
     fn read_activity(&mut self) -> Result<Vec<Key>> {
         let info = self.send("INFO", ("server", &SECTIONS))?;
         self.snapshot.server = server_of(&info);

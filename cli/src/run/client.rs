@@ -105,8 +105,8 @@ pub(super) async fn probe(target: &Target, options: &Options) -> Result<Probe> {
     in_thread(target, send).await
 }
 
-/// Warns if the key never expires. The module treats a string of ordinary data as another library's lock, so such a key
-/// would block the job for ever. The check is skipped if the ACL user may not run `LOCK.INFO`.
+/// Warns if the key never expires, since it could block the job for ever. The key may even hold unrelated data, because
+/// the module treats any string as a lock. The check is skipped if the ACL user may not run `LOCK.INFO`.
 fn warn_of_endless_key(server: &mut Connection, key: &str) {
     let info = server.call(cmd("LOCK.INFO").arg(key));
     if info.is_ok_and(|info| number_field(&info, "ttl") == Some(-1)) {

@@ -73,7 +73,7 @@ impl Guard {
             .stdin(reader)
             .stdout(Stdio::null())
             .stderr(Stdio::null());
-        // The guard must survive signals that a service manager sends to the whole service.
+        // Keep the guard running when a service manager sends a signal such as `SIGTERM` to the whole service.
         let ignore_signals = || {
             for signal in TERMINATING.into_iter().chain(USER) {
                 ignore(signal)?;

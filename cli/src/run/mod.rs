@@ -41,7 +41,7 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
         let start = Instant::now();
         let locks = acquire::connect(target, options).await?;
         let outcome = run_locked(target, &locks, options, timing, start, &mut signals).await;
-        // If `run_locked` returned early, `close` removes our request from the wait queue, or releases the lock.
+        // If `run_locked` returned early, give the client time to leave the wait queue or release the lock.
         locks.close().await;
         signals.note_arrivals().await;
         outcome

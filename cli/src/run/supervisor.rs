@@ -18,8 +18,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// the job should not get the signal twice.
 const FORWARDING_DELAY: Duration = Duration::from_millis(200);
 
-/// The time window for detecting duplicate signals. A signal is not forwarded if the job received it directly at most
-/// this long before this process did.
+/// How far to look back for a duplicate when a signal arrives. The signal is not forwarded if the job was seen to
+/// receive it directly within this time, or during `FORWARDING_DELAY`.
 const SAME_SIGNAL: Duration = Duration::from_secs(1);
 
 /// If the job is still running this long after KILL, a warning is printed.

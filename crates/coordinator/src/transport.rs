@@ -11,7 +11,7 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The paths of the TLS files, in PEM format. Each may be empty.
+/// The paths of the PEM files for TLS. An empty path means that the file is not configured.
 #[derive(Clone, Debug)]
 pub(super) struct TlsFiles {
     pub(super) ca: String,

@@ -54,8 +54,7 @@ impl Receipt {
         Self(Rc::new(Cell::new(true)))
     }
 
-    /// Whether the grant can no longer reach any client: none has received it, and no other pending reply shares this
-    /// receipt.
+    /// Whether this is the last reply that shares the receipt, and the grant has not been marked as delivered.
     fn is_void(&self) -> bool {
         Rc::strong_count(&self.0) == 1 && !self.0.get()
     }

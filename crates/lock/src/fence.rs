@@ -46,8 +46,8 @@ impl Token {
     }
 }
 
-/// How far ahead of the clock a stored token may be and still raise later tokens: ten seconds, in microseconds. So a
-/// lock that survives a restart still raises later tokens if the clock was set back by up to this much.
+/// How far ahead of the clock a stored token may be for `Fence::observe` to record it: ten seconds, in microseconds.
+/// `Fence::mint` then returns higher tokens. The margin allows for a clock that was set back across a restart.
 ///
 /// Without a limit, anyone with write access to one key could forge a record and push all tokens far ahead. After a
 /// restart tokens would fall back to the clock, and systems that check them would reject valid writes.

@@ -1,7 +1,7 @@
 //! An index of the known holders of contended locks.
 //!
-//! A request can close a deadlock cycle with other owners only if its owner holds a contended lock. Few owners do, so
-//! this index lets most requests skip the search.
+//! Unless an owner has several requests waiting, it can close a deadlock cycle with other owners only if it holds a
+//! contended lock. Few owners do, so this index lets most requests skip the search.
 
 use super::fence::Token;
 use super::name::LockName;
@@ -61,7 +61,7 @@ pub(super) struct Holders {
     /// How many contended locks each owner holds exclusively.
     exclusive: BTreeMap<OwnerBuf, usize>,
     /// The locks that are held in shared mode and that an exclusive request waits for. Locks with only shared waiters
-    /// are left out, since such a waiter does not depend on any particular holder.
+    /// are left out, since the deadlock search does not visit their holders.
     shared: BTreeSet<LockName>,
 }
 

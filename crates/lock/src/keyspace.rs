@@ -57,7 +57,7 @@ pub trait Keyspace {
     /// Lists the holders of a shared lock. Gives up and returns `None` if there are more than `limit`.
     fn sharers(&mut self, lock: Lock<'_>, limit: usize, now: UnixMillis) -> Option<Vec<OwnerBuf>>;
 
-    /// Stores a new grant to `owner`.
+    /// Stores a grant to `owner`. A quorum node also uses this to change the token of an existing hold.
     fn grant(
         &mut self,
         lock: Lock<'_>,

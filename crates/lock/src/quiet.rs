@@ -16,8 +16,8 @@ use std::mem;
 /// longer.
 pub(crate) const STALL_US: u64 = 2_000_000;
 
-/// How long grants are paused after a stall, so that the server can notice if its replicas have left. It checks them
-/// once a second, but can be slow just after a live migration of its virtual machine.
+/// How long grants are paused after a stall, so that the server can notice if its replicas have left. The server checks
+/// its replicas once a second, but can be slow just after a live migration of its virtual machine.
 const STALL_RECOVERY_MS: u64 = 5_000;
 
 /// Why a primary that lost contact with its replicas must not grant locks.
@@ -70,12 +70,12 @@ impl Quiet {
     }
 
     /// Whether the replicas have yet to confirm that they still follow this primary, or the server has stalled since
-    /// the last heartbeat. No lease may be extended then.
+    /// the last heartbeat. The engine refuses renewals then.
     pub fn is_unconfirmed(self, now: Now) -> bool {
         self.doubt == Some(Doubt::Unconfirmed) || self.has_stalled(now)
     }
 
-    /// Milliseconds since the last stall ended, or `None` if there was none.
+    /// Milliseconds since the last detected stall ended, or `None` if no stall was detected.
     pub fn awake_for(self, now: Now) -> Option<u64> {
         if self.has_stalled(now) {
             return Some(0);

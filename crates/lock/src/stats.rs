@@ -54,7 +54,7 @@ pub struct Stats {
     pub lost: u64,
     /// Locks written by this module that the server evicted to free memory. Always 0 on Redis 7.0.
     pub evicted: u64,
-    /// The most requests that have waited at the same time.
+    /// The highest number of waiters recorded so far, for `lock_waiters_peak` in `INFO`.
     pub waiters_peak: usize,
     /// How long waiters were queued before they got their lock.
     pub waits: WaitTimes,

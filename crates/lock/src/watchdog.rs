@@ -128,7 +128,8 @@ pub struct WatchLimits {
     pub per_user: u64,
     /// The maximum number of renewals per second for one ACL user.
     pub renewals_per_user: u64,
-    /// The minimum TTL of a `WATCHDOG` request. Shorter leases would need too frequent renewals.
+    /// The minimum TTL of a `WATCHDOG` request (`lock.watchdog-min-ttl`). The shorter a lease, the more often it has to
+    /// be renewed.
     pub min_ttl_ms: u64,
     /// How long a watch lasts (`lock.watchdog-max-hold`). The time restarts if the connection asks for `WATCHDOG` on
     /// the same hold again.
@@ -244,7 +245,7 @@ impl WatchTable {
         }
     }
 
-    /// Fails if the maximum number of other connections already watch this hold.
+    /// Fails if `MAX_WATCHERS` connections other than `client` already watch this hold.
     pub fn check_watchers(
         &self,
         lock: Lock<'_>,

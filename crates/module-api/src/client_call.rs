@@ -94,8 +94,8 @@ impl<'c> Context<'c> {
         let (words, count) = args.as_raw();
         let before = IS_RUNNING.0.replace(true);
         defer! { IS_RUNNING.0.set(before) }
-        // SAFETY: this is a command's context, and `v` gets that command's remaining arguments. The reply is sent
-        // before it is freed.
+        // SAFETY: this is a command's context. The `v` in `format` expects an array of strings and its length, and
+        // `words` and `count` are that command's remaining arguments. The reply is sent before it is freed.
         //
         // Flags: `!` replicates, `0` uses the client's protocol, `C` checks its ACL, `S` refuses commands that a script
         // could not run, `M` enforces `maxmemory`, and `E` returns refusals as error replies.

@@ -73,7 +73,7 @@ impl Topic {
             Self::Replicas => raw::REDISMODULE_EVENT_REPLICA_CHANGE,
             Self::Role => raw::REDISMODULE_EVENT_REPLICATION_ROLE_CHANGED,
             Self::Settings => raw::REDISMODULE_EVENT_CONFIG,
-            // Valkey has no such event. It sends a separate event for each key of a migrated slot.
+            // Valkey lacks Redis' event for trimming migrated slots. It sends an event for each deleted key instead.
             Self::Slots if is_valkey() => return None,
             Self::KeyEvents(_) => return None,
             Self::Slots => raw::REDISMODULE_EVENT_CLUSTER_SLOT_MIGRATION_TRIM,

@@ -86,7 +86,8 @@ fn breaks_script(command: Incoming<'_>) -> bool {
     if command.is(b"WAIT") || command.is(b"WAITAOF") {
         return is_valkey() && !has_lua_module();
     }
-    // Since Valkey 9.1, Lua is a module. Any call into it frees the context that the running script is using.
+    // Since Valkey 9.1, Lua is a module. These commands call into it, which can free the context that the running
+    // script is using.
     let calls_lua = is(b"SCRIPT", &[b"LOAD"])
         || is(b"SCRIPT", &[b"DEBUG"]) && !command.has(2, b"NO")
         || is(b"FUNCTION", &[b"LOAD", b"DELETE", b"FLUSH", b"RESTORE"])

@@ -34,8 +34,8 @@ impl<'f> Incoming<'f> {
 
     /// The argument at `index`, where 0 is the command's name.
     pub fn word(self, index: i32) -> Option<&'f [u8]> {
-        // SAFETY: the command is valid until the filter returns. So are its arguments, except for a name that `rename`
-        // replaces. An index out of range returns null.
+        // SAFETY: the command and its arguments are valid until the filter returns. `rename` can free the name earlier,
+        // but its callers keep no slice of the name. An index out of range returns null.
         unsafe {
             let word = NonNull::new(api!(RedisModule_CommandFilterArgGet(self.raw, index)))?;
             Some(Str::from_raw(word.as_ptr()).bytes())

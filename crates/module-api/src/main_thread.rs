@@ -1,6 +1,6 @@
 //! Statics that need no mutex, because the server serializes its callbacks.
 
-/// A wrapper for a static that is accessed only from the server's callbacks, which never run concurrently.
+/// A wrapper for a static that is accessed only while the server's global lock is held.
 pub(crate) struct MainThread<T>(pub(crate) T);
 
 // SAFETY: the server calls a module from one thread at a time, with its global lock held, and this crate shares the

@@ -6,7 +6,7 @@ use super::context::Context;
 use std::ffi::{CStr, CString, c_long};
 use std::fmt::Display;
 
-/// A command's successful reply.
+/// What a command handler returns on success, usually the reply to send.
 #[derive(Clone, Debug)]
 pub enum Reply {
     Integer(i64),

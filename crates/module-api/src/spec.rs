@@ -44,7 +44,7 @@ pub enum KeySpec {
 pub enum KeyUse {
     /// Declares read-only access to the key.
     Read,
-    /// Creates or changes the key.
+    /// Writes to the key, and may create it.
     Insert,
     /// Changes an existing key.
     Update,

@@ -2,7 +2,7 @@
 //!
 //! The request id is `q:` followed by the attempt as sixteen lower-case hex digits. A hold with any other id, or none,
 //! was not acquired through a quorum. If a client chooses an id of this form for a single-server lock, the node
-//! mistakes that lock for a quorum lock. It counts as only that one node's vote towards a majority.
+//! mistakes that lock for a quorum lock. Such a lock still counts as only one vote towards a majority.
 
 use lock::record::RequestId;
 use std::io::Write;

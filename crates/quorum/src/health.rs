@@ -192,7 +192,7 @@ impl Health {
         slow.get(slowest).copied()
     }
 
-    /// Whether the node is slow, and a majority is reachable, but only by including slow nodes.
+    /// Whether the node is slow, and the fastest reachable majority has to include at least one slow node.
     pub(crate) fn is_in_slow_majority(&self, node: usize, now: MonotonicMicros) -> bool {
         self.slowness(node, now).is_some() && self.slowness_of_majority(now).is_some()
     }

@@ -16,7 +16,7 @@ pub struct ReplyTimeout {
     start: MonotonicMicros,
     /// The node timeout, in microseconds.
     timeout: u64,
-    /// The nodes that were slow, or whose last message got no reply in time, as of the start of the round.
+    /// The nodes that were late when the round began: they were slow, or their last message got no reply in time.
     late: NodeSet,
     replied: NodeSet,
     /// When the nodes that have agreed or refused first formed a majority. `None` until then.
@@ -35,7 +35,7 @@ impl ReplyTimeout {
         }
     }
 
-    /// Records that a node has agreed or refused. Do not call it for an error.
+    /// Records that a node has replied. A refusal counts as a reply, but do not call this for an error.
     pub fn replied(&mut self, node: usize, health: &Health, now: MonotonicMicros) {
         self.replied.insert(node);
         if self.replied.count() >= health.nodes().majority() {

@@ -23,7 +23,7 @@ pub struct Settings {
     pub retry_delay_ms: u64,
     /// The maximum random addition to the retry delay.
     pub retry_jitter_ms: u64,
-    /// The user to log in as; `default` when it is empty and there is a password.
+    /// The user to log in as. If this is empty and a password is set, the coordinator logs in as `default`.
     pub user: String,
     pub password: String,
     pub tls: bool,

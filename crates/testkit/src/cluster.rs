@@ -33,8 +33,8 @@ impl Cluster {
                     .config("cluster-port", &bus)
                     .config("cluster-allow-replica-migration", "no")
                     .config("cluster-require-full-coverage", "no")
-                    // Keep the node timeout short, so that tests can fail over a shard repeatedly: primaries wait twice
-                    // this long before they vote for another failover of the same shard. On a busy machine a healthy
+                    // Keep the node timeout short, so that tests can fail over a shard repeatedly: Redis nodes wait
+                    // twice this long before they vote to replace the same primary again. On a busy machine a healthy
                     // node can exceed such a short timeout, so turn automatic failover off.
                     .config("cluster-node-timeout", "2000")
                     .config("cluster-replica-no-failover", "yes");

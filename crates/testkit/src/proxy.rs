@@ -10,7 +10,7 @@ use std::thread;
 
 use super::builder::free_port;
 
-/// The part of the replication handshake that precedes the replica's port.
+/// The bytes that identify `REPLCONF listening-port` in a replica's handshake. The port's length and value follow.
 const LISTENING_PORT: &[u8] = b"listening-port\r\n$";
 
 /// A TCP proxy that forwards connections to a server, and can be told to delay traffic. Delayed data may be lost if the
@@ -170,8 +170,8 @@ impl Network {
     }
 }
 
-/// Extracts the port from a replica's `REPLCONF listening-port` command, if `bytes` contains one. The replica sends its
-/// short handshake and then waits for the reply, so the command is not split across two reads.
+/// Extracts the port from a replica's `REPLCONF listening-port` command, if `bytes` contains one. Assumes that the
+/// command arrives in one read, since the replica sends only a short handshake before it waits for the reply.
 fn listening_port(bytes: &[u8]) -> Option<u16> {
     let start = bytes
         .windows(LISTENING_PORT.len())

@@ -20,7 +20,7 @@ fn acquire(server: &Server, key: &str) -> i64 {
     server.call(("LOCK.ACQUIRE", key, "o", 100_000)).as_int()
 }
 
-/// Waits until a lease of one millisecond that began before this call is over.
+/// Waits until a 1 ms lease that began before this call has expired, going by the test's clock.
 fn outwait_a_millisecond() {
     let begun = unix_millis();
     wait_until("a lease of 1 ms to expire", || unix_millis() > begun + 1);

@@ -145,8 +145,8 @@ on_every_server! {
         }
     }
 
-    // `COMMAND GETKEYS` reports the key of each command that has one. Proxies and cluster clients rely on it for
-    // routing (python-redis-lock#59, node-redlock#64).
+    // `COMMAND GETKEYS` reports the key of each command that has one. Proxies and cluster clients need the key to route
+    // a command (python-redis-lock#59, node-redlock#64).
     fn the_key_of_every_command_is_found(flavour) {
         let server = Server::start(flavour);
         for command in COMMANDS {

@@ -675,8 +675,8 @@ on_every_server! {
         assert_eq!(server.info_number("lock", "lock_handovers"), 2);
         replica.wait_in_sync_with(&server);
         assert_eq!(server.snapshot(), replica.snapshot());
-        // `b` releases its locks, which grants all three to the waiter `c` in the same step. Even the next commands of
-        // the same transaction must find them held.
+        // When `b` releases its two locks, the waiter `c` gets them and `{x}z` in the same step. Even the next commands
+        // of the same transaction must find all three held.
         let replies = transaction(
             &server,
             &["LOCK.MRELEASE 2 {x}y x b", "EXISTS x {x}y {x}z", "LOCK.MACQUIRE 1 {x}z d 600000"],
@@ -689,8 +689,8 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// Concurrent multi-key requests do not deadlock. Each thread lists the locks in a different order, which could
-    /// deadlock if they were taken one by one.
+    /// Concurrent multi-key requests do not deadlock. Some threads list the same locks in opposite orders, which could
+    /// deadlock if the locks were taken one by one.
     fn opposite_orders_are_no_deadlock(flavour) {
         const ROUNDS: i64 = 60;
         const ORDERS: [&str; 6] = ["x {x}y", "{x}y x", "x {x}y {x}z", "{x}z {x}y x", "{x}z x", "{x}y"];
@@ -728,7 +728,7 @@ on_every_server! {
         assert_nobody_waits(&server);
     }
 
-    /// When a multi-key waiter leaves, its free locks go to the requests queued behind it.
+    /// When a multi-key waiter leaves, the free locks that it was waiting for go to the requests queued behind it.
     fn a_client_that_leaves_lets_those_behind_have_what_is_free(flavour) {
         let server = Server::start(flavour);
         for way in WAYS {

@@ -948,7 +948,7 @@ on_every_server! {
         };
         memory_after(2_000);
         let before = memory_after(2_000);
-        // The margin is so small that leaking one byte each time a setting is read would exceed it.
+        // Each of the 10,000 commands reads over a dozen settings, so a leak of one byte per read exceeds the margin.
         wait_until("no growth", || memory_after(10_000) < before + 30_000);
     }
 

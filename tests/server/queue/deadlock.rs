@@ -151,8 +151,8 @@ on_every_server! {
         assert_eq!(c.call("LOCK.ACQUIRE w c 600000 BLOCK 0").error_code(), None);
         let mut brief = server.raw();
         assert!(brief.call("LOCK.ACQUIRE w a 600000 BLOCK 1").is_nil());
-        // Kill the waiters for `z`, the lock that `c` holds. Nobody waits for `c` any more, so its request for `x` is
-        // now queued instead of getting `DEADLOCK`.
+        // Kill the waiters for `z`, which `c` holds. Nobody waits for `c` any more, so its request for `x` is now
+        // queued instead of getting `DEADLOCK`.
         let [y, _, _, x, y2] = waiting.each_mut();
         assert!(![y, x, y2].into_iter().any(Raw::has_reply));
         for line in server.call("LOCK.QUEUE z").items() {

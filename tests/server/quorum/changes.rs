@@ -140,8 +140,8 @@ on_servers! {
         wait_until("a grant", || ask(&host, "o").error_code().is_none());
     }
 
-    /// Connecting succeeds even if the TLS handshake and login together exceed `quorum.node-timeout`. The test models
-    /// the default timeout with a 60 ms round trip, both multiplied by five to tolerate load.
+    /// Connecting succeeds even if the TLS handshake and login together exceed `quorum.node-timeout`, as with a 60 ms
+    /// round trip and the default 100 ms timeout. The test multiplies both times by five to tolerate load.
     fn logging_in_may_take_longer_than_one_answer(flavour) needs(tls, plaintext) {
         let dir = tempfile::tempdir().unwrap();
         let (_node, port) = node_with_tls(flavour, &dir);

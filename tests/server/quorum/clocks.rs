@@ -45,7 +45,8 @@ on_every_server! {
         assert!(take(&quorum[2], "x") > token);
     }
 
-    /// After a clock jump expires the key, the node still refuses other owners. An explicit `DEL` frees the lock.
+    /// After a clock jump expires the key, the node still refuses other owners. Recreating the key and deleting it with
+    /// `DEL` frees the lock.
     fn a_lock_that_is_deleted_is_free(flavour) {
         let clock = SetClock::new();
         let quorum = Quorum::start_all([Server::build(flavour).aof().clock(&clock)]);

@@ -79,7 +79,7 @@ fn release_past_a_slow_node(flavour: Flavour, timeout: &str, has_token: bool) ->
     true
 }
 
-/// Waits until each node has cast `votes` votes.
+/// Waits until each node has granted exactly `votes` votes.
 fn wait_voted(nodes: &[Server], votes: u64) {
     wait_until("the votes", || {
         nodes

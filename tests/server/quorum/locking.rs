@@ -11,8 +11,9 @@ use testkit::quorum_locking::{
 use testkit::waiters::LONG;
 use testkit::{Quorum, Raw, Reply, Server, on_every_server, wait_until};
 
-/// Calls `run`, which must acquire or renew with a ttl of [`LONG`]. `of` extracts the validity (the lease time that is
-/// certainly left) from the reply. Asserts that it is [`LONGEST`], minus at most the duration of the call.
+/// Calls `run`, which must acquire or renew with a ttl of [`LONG`], and checks the validity (the lease time that is
+/// certainly left). The validity must be [`LONGEST`], minus at most the duration of the call. `of` extracts it from
+/// the reply.
 fn checked(run: impl FnOnce() -> Reply, of: impl FnOnce(&Reply) -> i64) -> Reply {
     let start = Instant::now();
     let reply = run();

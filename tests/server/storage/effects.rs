@@ -1,6 +1,7 @@
-//! The side effects of lock commands: replication, the append-only file, keys, keyspace events and `WATCH`. Apart from
-//! the additional `lock.*` events, they equal those of native commands. So a server without the module can replay the
-//! writes.
+//! How lock commands affect stored keys, replication, the append-only file, keyspace events and `WATCH`.
+//!
+//! The module's writes look like those of native commands, apart from the additional `lock.*` events. So a server
+//! without the module can replay them.
 
 use testkit::{
     Flavour, Raw, Reply, Server, ServerBuilder, Stopped, Words, on_every_server, unix_millis,

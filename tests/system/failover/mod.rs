@@ -2,7 +2,7 @@
 //! new locks so that the lost leases can expire.
 //!
 //! - `failures`: failures of a primary that give a lock to two holders by default, but not with the documented
-//!   settings. `make test-failover` repeats each failure `REDIS_LOCK_FAILOVERS` times.
+//!   settings. `make test-failover` repeats each failure `RUNS` times, 50 by default.
 //! - `cut`: a holder moves to the new primary, while a waiter stays on the partitioned or frozen old one.
 //! - `cluster`: cluster failovers, and slots that migrate during a quiet time.
 //! - `quiet`: replies during a quiet time.

@@ -137,9 +137,8 @@ fn assert_pauses(server: &Server) {
     wait_until("a line in the log", || server.log().contains(why));
 }
 
-/// Asserts that `key` can be acquired soon. Retries for long enough to get past the brief pause in grants after a
-/// stall. Fails if the server has started a quiet time (the long pause after a possible failover), since that lasts
-/// over `LONG` milliseconds here.
+/// Asserts that `key` can be acquired soon. Retries to get past the brief pause in grants after a stall. The pause
+/// after a possible failover (the quiet time) lasts over `LONG` milliseconds here, far beyond the normal timeout.
 fn assert_grants(server: &Server, key: &str) {
     wait_until("a grant", || {
         matches!(

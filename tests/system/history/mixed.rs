@@ -35,7 +35,7 @@ use testkit::{
 /// The number of clients that have a connection of their own.
 const CLIENTS: usize = 16;
 
-/// The number of client pairs ("twins") that share one owner name.
+/// The number of "twins": pairs of clients in which both use the same owner name.
 const TWINS: usize = 2;
 
 /// The number of requests after which a round winds down. The history is checked and cleared after each round.

@@ -31,8 +31,8 @@ const ORDINARY: &str = "APPEND _ v, INCR _, INCRBY _ 1, DECR _, DECRBY _ 1, MSET
     ZDIFFSTORE _ 1 _, ZINTERSTORE _ 1 _, ZUNIONSTORE _ 1 _, PFADD _ m, PFMERGE _ _, XADD _ * f v, XACK _ g 1, \
     XDEL _ 1, XTRIM _ MAXLEN 1, XGROUP CREATE _ g 1";
 
-/// Write commands that rarely appear in transactions. Correctly configured servers often deny them, for example with
-/// `-@dangerous`.
+/// Write commands that rarely appear in transactions. Correctly configured servers often deny some of them, for example
+/// with `-@dangerous`.
 const RARE: &str = "FLUSHALL, FLUSHDB, SWAPDB 0 0, RESTORE _ 0 v, SORT _ STORE _, MOVE _ 0, COPY _ _, RENAME _ _, \
     RENAMENX _ _, FUNCTION LOAD code";
 

@@ -5,9 +5,9 @@ use super::running::RoundId;
 use quorum::round::NodeSet;
 use std::collections::{HashSet, VecDeque};
 
-/// The maximum number of polls (periodic retries of waiters) in flight to a slow node. The limit keeps polls from
-/// delaying renewals on the same connection. With keys and owners of typical length, this many polls fit into the 16 KB
-/// that a server reads from a socket at once.
+/// The maximum number of polls (periodic retries of waiters) in flight to a slow node. It limits how long polls delay
+/// renewals on the same connection. With keys and owners of typical length, this many polls fit into the 16 KB that a
+/// server reads from a socket at once.
 const AT_ONCE: usize = 32;
 
 /// The polls that are in flight to slow nodes, or postponed.

@@ -65,8 +65,8 @@ impl Coordinator {
     }
 
     /// Turns a new round into a poll, which skips the nodes that have too many polls in flight. If
-    /// `Turn::free_minority` says that the lock is free on only a minority, the poll undoes its votes on those nodes at
-    /// once. Returns extra steps to execute after sending the votes.
+    /// `Turn::free_minority` says that the lock is free on only a minority, the poll undoes its votes on that minority
+    /// at once. Returns extra steps to execute after sending the votes.
     fn restrict_poll(&mut self, round: RoundId, now: MonotonicMicros) -> Vec<Step> {
         let Some(running) = self.rounds.get_mut(&round) else {
             return Vec::new();

@@ -51,8 +51,8 @@ impl Coordinator {
         }
     }
 
-    /// Queues a release (`END`) that has a token for resending to the minority of nodes that missed it. This is not
-    /// needed if a majority confirmed the release, because the round then sends `UNVOTE` to the other nodes.
+    /// Queues a release (`END`) to be resent to the minority of nodes that missed it. Only a release with a token is
+    /// resent. There is no need if a majority confirmed it, because the round then sends `UNVOTE` to the other nodes.
     ///
     /// A release can lack that confirmation if the lock was on a bare majority and one of those nodes is down, or if
     /// the client repeats the release after its coordinator crashed.

@@ -245,8 +245,8 @@ impl<T: Copy> Open<T> {
         }
     }
 
-    /// When the link next needs a timer. That is at once (time zero) if the read budget ran out, since data may be
-    /// left. Otherwise it is when the next reply becomes overdue. The deadline of the login gets no timer.
+    /// When this connection next needs a timer, normally when its next reply becomes overdue. The login's deadline gets
+    /// no timer. If the read budget ran out, returns time zero, so that any remaining data is read at once.
     pub(super) fn next_wakeup(&self) -> Option<MonotonicMicros> {
         if self.left == 0 {
             return Some(MonotonicMicros(0));

@@ -151,8 +151,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Adjusts `decision` for a server that is out of memory, where new requests to acquire a lock fail with `OOM`. A
-    /// retry may still get its earlier grant, and a `QUEUE` request that is already queued may continue or withdraw.
+    /// Adjusts `decision` for a server that is out of memory, where a new request may neither take the lock nor wait.
+    /// A retry may still get its earlier grant, and a `QUEUE` request that is already queued may continue or withdraw.
     fn without_memory(
         &self,
         lock: Lock<'_>,
@@ -162,9 +162,9 @@ impl<C: Client> Engine<C> {
         let has_place = self.place_of(lock, &request.asked).is_some();
         match (decision, request.wait) {
             (repeated @ Acquired::Repeated(..), _) => Ok(repeated),
-            // `Wait::GiveUp` is `QUEUE 0`. If such a request is not in the queue and the lock is free, it must get
-            // `OOM` and not "busy". A client takes "busy" to mean that another client is doing the job that the lock
-            // protects, so every client would silently skip that job.
+            // `QUEUE 0` gets "busy" if the lock is unavailable, or if the request is leaving the queue. Otherwise it
+            // must get `OOM`. Clients take "busy" to mean that someone else is doing the job that the lock protects,
+            // so they would all silently skip that job.
             (Acquired::Busy, Wait::GiveUp) => Ok(Acquired::Busy),
             (_, Wait::GiveUp) if has_place => Ok(Acquired::Busy),
             (decision, Wait::Keep { .. }) if has_place => Ok(decision),

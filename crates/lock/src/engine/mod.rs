@@ -154,8 +154,8 @@ impl<C: Client> Engine<C> {
         }
     }
 
-    /// Fails with `NOREPLICAS` while this primary is unsure whether its replicas still follow it. No lease may be
-    /// extended then, since a new primary could be waiting for this server's leases to expire.
+    /// Fails with `NOREPLICAS` while this primary is unsure whether its replicas still follow it. The engine must not
+    /// extend a lease then, since a new primary could be waiting for this server's leases to expire.
     fn check_confirmed(&self, now: Now) -> Result<(), Refusal> {
         if self.quiet.is_unconfirmed(now) {
             Err(Refusal::Unconfirmed)

@@ -39,7 +39,8 @@ impl<C: Client> Engine<C> {
         wakeup.at_once || wakeup.monotonic.is_some_and(|at| at <= now.monotonic)
     }
 
-    /// Whether a watchdog renewal is due. These are processed even while the server refuses writes.
+    /// Whether a watchdog renewal is due. The timer must handle it even while the server refuses writes, to schedule a
+    /// retry or disconnect the holder.
     pub fn has_due_watches(&self, now: Now) -> bool {
         let next = self.watches.next_due();
         next.is_some_and(|at| at <= now.monotonic.as_millis())

@@ -203,8 +203,7 @@ impl Break {
         }
     }
 
-    /// Whether a replica that reconnects at position `from` can be trusted not to have followed another primary
-    /// meanwhile.
+    /// Whether to assume that a replica that reconnects at position `from` has not followed another primary meanwhile.
     ///
     /// Three conditions must hold:
     ///
@@ -212,7 +211,10 @@ impl Break {
     /// - Its offset is at least the one acknowledged at the last contact. This catches a replica that got the old id
     ///   back by restarting from an older snapshot.
     /// - It returns within `quiet_ms` of the last contact, before another primary can start granting. This is needed
-    ///   because a very recent snapshot passes the first two checks.
+    ///   because an up-to-date snapshot passes the first two checks.
+    ///
+    /// A replica that returns in time from such a snapshot can still hide that another primary has renewed leases.
+    /// This is a known limit, listed in `docs/guarantees.md`.
     fn has_followed_nobody_else(&self, from: Position, now: Now) -> bool {
         let Contact { at, acknowledged } = self.last_contact;
         (from.id == acknowledged.id || !Rule::OwnHistory.applies())

@@ -89,7 +89,7 @@ impl From<[u8; 5]> for Op {
     fn from([kind, owner, ttl, request, flags]: [u8; 5]) -> Self {
         let owner = ["a", "b", "lk1:1:1:a"][usize::from(owner % 3)];
         let ttl = i64::from(ttl % 49) + 1;
-        // `Some(true)` passes the lock's current token if it has one. `Some(false)` passes a wrong token.
+        // `Some(true)` passes the lock's current token, if there is one. `Some(false)` passes a wrong token.
         let with_token = [None, Some(true), Some(false)][usize::from(flags % 3)];
         match kind % 19 {
             0..6 => Self::Acquire {

@@ -118,7 +118,7 @@ struct Sweep {
     is_outdated: bool,
 }
 
-/// All requests that wait on this server.
+/// The requests that wait for single-server locks. Quorum requests have separate queues.
 #[derive(Debug)]
 pub struct WaitTable<C: Client> {
     /// All waiters by ticket, which is their order of arrival. Waiters that arrived together are close in the tree,
@@ -206,7 +206,7 @@ impl<C: Client> WaitTable<C> {
         self.name(lock).unwrap_or_else(|| lock.into())
     }
 
-    /// How many requests wait on this server. A request for several locks counts once.
+    /// The number of requests in this table. A request for several locks counts once.
     pub fn len(&self) -> usize {
         self.waiters.len()
     }

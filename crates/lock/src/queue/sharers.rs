@@ -47,7 +47,7 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// Caches `sharers` for as long as the lock has a queue.
+    /// Caches `sharers` for the next deadlock search. Does nothing if the lock has no queue.
     pub(crate) fn note_sharers(
         &self,
         name: &LockName,

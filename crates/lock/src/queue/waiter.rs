@@ -136,7 +136,7 @@ pub struct Waiter<C> {
     pub places: usize,
     /// Whether the watchdog is to renew the lease once it is granted.
     pub watch: bool,
-    /// The connection that sent the request, or its latest retry.
+    /// The connection that sent the request. A retry from another connection updates it.
     pub client_id: ClientId,
     /// The ACL user that sent the request.
     pub user: Rc<User>,

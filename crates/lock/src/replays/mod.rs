@@ -67,7 +67,7 @@ pub(crate) enum Subject<'a> {
 /// A cache of recent results, bounded by age and memory.
 #[derive(Debug, Default)]
 pub struct Replays {
-    /// The memory limit.
+    /// The memory limit. A value below `MIN_BYTES` is treated as `MIN_BYTES`.
     pub max_bytes: usize,
     hasher: RandomState,
     /// The remembered requests, grouped by age, with the newest segment first.

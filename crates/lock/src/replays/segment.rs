@@ -22,7 +22,7 @@ pub(super) enum Kind {
 pub(super) struct Entry {
     /// The request's hash (fingerprint). A `Released` entry whose acquire is unknown uses the hold's hash instead.
     pub(super) request: u64,
-    /// The result of `value` in the high bits, and the `Kind` in the low bits.
+    /// The entry's value in the high bits, and its `Kind` in the low `KIND_BITS` bits.
     packed: u64,
 }
 

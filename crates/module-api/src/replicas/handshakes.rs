@@ -1,8 +1,8 @@
 //! Determines which `PSYNC` and `SYNC` requests turn their connection into a replica.
 //!
 //! A command filter sees a request before it runs. `INFO commandstats` shows afterwards whether it was refused. If the
-//! statistics are inconclusive, the sender is counted as a replica: a false positive only pauses the granting of locks,
-//! while a false negative could give a lock two holders.
+//! statistics are inconclusive, the sender is counted as a replica. That may pause the granting of locks for longer
+//! than needed, but overlooking a replica could give a lock two holders.
 
 use std::collections::BTreeMap;
 

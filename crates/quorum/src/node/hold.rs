@@ -49,9 +49,9 @@ pub struct Holder<'a> {
 impl Memory {
     /// Undoes a vote. If the attempt held the lock, returns its token and the lock's remaining state.
     ///
-    /// `waiter` is the queue entry of the attempt's request. If its `keep_ms` is 0, the request leaves the queue.
-    /// Otherwise the request is still waiting, so it joins the queue if this call released its hold. It gets no
-    /// notification for that release, because the vote has already shown its coordinator that the lock is free here.
+    /// `waiter` describes the request that made the attempt. A `keep_ms` of 0 removes that request from the queue. Any
+    /// other value means that it is still waiting, so it is queued if its hold is released here. It is not notified of
+    /// this release, because its coordinator already knows from the vote that the lock is available on this node.
     pub(crate) fn unvote(
         &mut self,
         found: &Found<'_>,

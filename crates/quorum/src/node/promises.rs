@@ -10,7 +10,7 @@ use lock::lease::Ttl;
 use lock::time::MonotonicMillis;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The attempts for which this node has reserved one lock, and until when by the monotonic clock.
+/// This node's reservations of one lock. Each is for one attempt, and has a deadline on the monotonic clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Promises(Promised);
 

@@ -127,7 +127,7 @@ pub struct Window {
 impl Window {
     /// Whether less than `within` milliseconds have passed since `at`, so that the hold may still be restored. After
     /// that, another owner may have the lock. Also returns false if `at` is in the future, which can happen if it was
-    /// read before a restart reset the monotonic clock.
+    /// read before a reboot reset the monotonic clock.
     fn is_open(&self, now: MonotonicMillis) -> bool {
         let passed = now.0.checked_sub(self.at.0);
         passed.is_some_and(|passed| passed < self.within)
@@ -241,7 +241,8 @@ impl Memory {
         Voted::Granted(token, grant_under(token, &ballot.as_acquire(), now.wall))
     }
 
-    /// Reserves the lock for the ballot's attempt for its `ttl` by the monotonic clock, in case the wall clock jumps.
+    /// Reserves the lock for the ballot's attempt until `ballot.ttl` has passed. The reservation uses the monotonic
+    /// clock, in case the wall clock jumps.
     fn promise(&mut self, found: &Found<'_>, ballot: &Ballot<'_>) {
         let now = found.now.monotonic.as_millis();
         self.promises

@@ -154,7 +154,7 @@ impl fmt::Debug for Violation {
     }
 }
 
-/// Visits every state that can be reached, and counts them.
+/// Searches the reachable states for a violation. Returns the first one found, or else the number of states.
 fn search(setup: &Setup) -> Result<usize, Box<Violation>> {
     let mut seen: HashSet<u64, BuildHasherDefault<Hashed>> = HashSet::default();
     let mut open = vec![World::new(setup)];

@@ -24,8 +24,10 @@ pub(super) fn check(history: &History) -> Vec<Violation> {
     violations
 }
 
-/// Checks that the counter value returned to `op` is within the bounds. An earlier value that no failover can have lost
-/// (`base`) narrows them: the counter cannot fall below it, and only concurrent or later increments add to it.
+/// Checks that the counter value returned to `op` is neither too low nor too high.
+///
+/// `base` is an earlier operation that no failover can have lost. The counter cannot fall below the value that `base`
+/// saw, and can exceed that value only through concurrent or later increments.
 fn check_value(history: &History, ops: &[&Op], op: &Op) -> Option<Violation> {
     let seen = value(op)?;
     let is_settled = |other: &Op| other.returned < op.sent && !history.may_have_lost(other);

@@ -144,8 +144,8 @@ impl Clustered {
         eventually(&command, || node.call(&command) == "OK");
     }
 
-    /// Migrates the slot key by key. Pauses twice to let clients work: before the first `MIGRATE`, and after moving
-    /// either the lock or the counter of each `Lane`.
+    /// Migrates the slot key by key. Pauses twice to let clients work: before the first `MIGRATE`, and halfway, when
+    /// only one key of each `Lane` (its lock or its counter) has been migrated.
     fn migrate(&self, source: &Server, target: &Server, stage: &Stage, random: &mut Random) {
         let slot = self.slot;
         let move_key = |key: &str| {

@@ -33,7 +33,8 @@ pub(super) enum Style {
 pub(super) enum Upkeep {
     /// The holder keeps renewing and writing through `LOCK.GUARD`. With [`Style::Reentrant`], it also re-enters.
     Active,
-    /// The holder sends no requests, as if it were partitioned, and assumes that it has the lock until its lease ends.
+    /// During `Phase::Change`, the holder stops renewing and writing, as if it were partitioned. It assumes that it has
+    /// the lock until its lease ends.
     CutOff,
     /// The holder leaves renewals to `WATCHDOG`, and assumes that it has the lock while its connection is open.
     Watchdog,

@@ -150,9 +150,9 @@ impl Replicated {
             self.shard.restart_primary(stage, random);
         }
         self.wait_until_writable();
-        // The test can detect a second holder only while the old leases are running. Those of the lost grants started
-        // at about `began`. Without a restart, the attempt must also cover the locks whose release was lost. Their
-        // leases are older, and started at about `replicated`.
+        // The test can detect a second holder only while the old leases are running. The leases that the new primary
+        // missed started at about `began`. The replicated leases are older, and started at about `replicated`. Require
+        // those to be running too, unless the new primary was restarted.
         let is_in_time = stage.leases_still_run(if restarts { began } else { replicated });
         self.shard.0.push(crashed.start());
         self.rejoin();

@@ -40,8 +40,8 @@ pub(super) enum Rule {
     Overtaken,
     /// A token is not higher than those before it.
     Token,
-    /// A grant reached no client. Either no disconnect or unblock explains that, or the server failed to undo the
-    /// grant.
+    /// A grant reached no client, and no disconnect or unblock explains why. Also reported if the server failed to undo
+    /// an undelivered grant.
     Untold,
     /// A client received a token for which the replication stream has no matching grant.
     Unfounded,
@@ -293,7 +293,7 @@ impl<'h> Checker<'h> {
         })
     }
 
-    /// Collects the grants in the stream.
+    /// Collects the grants in the replication stream, and checks that their tokens are unique and increasing.
     fn find_grants(&mut self) -> Checked {
         let mut highest = 0;
         for (at, event) in self.history.events.iter().enumerate() {
@@ -449,12 +449,12 @@ impl<'h> Checker<'h> {
         self.began[op].is_some_and(|began| began < grant.at)
     }
 
-    /// Finds the requests that got a hold under `grant` but never received the reply. If the replication stream shows
-    /// more holds than clients got replies for, each extra hold is matched to a request from `missed`, the owner's
-    /// requests that may have been granted without receiving a token.
+    /// Finds the requests that got a hold under `grant` but never received the reply.
     ///
-    /// Returns two lists: the matched requests, and every candidate for a hold that more than one request could
-    /// explain.
+    /// `missed` contains the owner's requests that received no token but may have been granted. If the replication
+    /// stream shows more holds than the replies account for, each extra hold is matched to one of these requests.
+    ///
+    /// Returns two lists: the matched requests, and all candidates of the matches that were ambiguous.
     fn find_untold(
         &self,
         grant: &Grant,
@@ -1002,8 +1002,8 @@ impl<'h> Checker<'h> {
         Ok(())
     }
 
-    /// Checks that a `DEADLOCK` reply to `op` is plausible. To be part of a cycle, the owner must hold a lock or also
-    /// send acquires on another connection.
+    /// Checks that a `DEADLOCK` reply to `op` is plausible. A cycle requires that somebody waits for the owner. So the
+    /// owner must hold a lock, or be used by a second client, whose request could be ahead in a queue.
     fn check_deadlock(&self, op: usize, holds: &[Vec<Hold>; KEYS.len()]) -> Checked {
         let asked = &self.ops()[op];
         if asked.outcome != Outcome::Error("DEADLOCK".to_owned()) {

@@ -291,7 +291,7 @@ fn as_replica(report: &Report, own: Replica, rank: usize, progress: &Progress) -
     if report.is_failing_over() {
         return Step::Wait(Obstacle::Failover);
     }
-    // Redis ignores TERM while it writes its first append-only file, so wait until the file is complete.
+    // Redis refuses to exit on TERM while it writes its first append-only file, so wait if it may be doing that.
     if own.has_unfinished_file {
         return Step::Wait(Obstacle::OwnFile);
     }

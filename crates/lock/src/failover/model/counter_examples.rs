@@ -149,9 +149,11 @@ fn of_proofs() -> Vec<Example> {
         &[first, &[Promote(1), Follow(2, 1), Sync(0)], carry],
     );
 
-    // Server 2 is promoted and gains a replica, so it can write. A planned failover from server 0 to server 1 follows,
-    // after which server 1 must keep grants paused. In `with_old`, the replica is server 0, and server 2 grants the
-    // lock just after the failover. In `with_new`, the replica is server 1, which misses a renewal on server 2.
+    // Server 2 becomes a rival primary and gains a replica, so it can write. Server 0 then fails over to server 1,
+    // which must keep grants paused. There are two cases:
+    //
+    // - `with_old`: the rival's replica is server 0. The rival grants the lock just after the failover.
+    // - `with_new`: the rival's replica is server 1, which misses a renewal on the rival.
     let with_old = &[Cut(1), Promote(2), Follow(0, 2), Wait(QUIET - LAG)];
     add(
         Rule::OnePrimary,

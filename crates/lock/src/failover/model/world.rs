@@ -113,8 +113,8 @@ struct Server {
     inherited: Data,
     backup: Data,
     is_connected: bool,
-    /// Whether restoring a backup or syncing from another replica has changed this server's replication id since it
-    /// last synced from a primary. Such a change can hide that the server followed another primary.
+    /// Whether this server may have lost the evidence that it followed another primary. Set when its replication id
+    /// changes because it restores a backup or syncs from a replica. Cleared when it syncs from a primary.
     has_forgotten: bool,
     acks: [Option<Ack>; 5],
     /// Whether this primary is writing to its replicas to get fresh acknowledgements.
@@ -256,9 +256,9 @@ impl World {
         }
     }
 
-    /// Resumes a frozen server. If it is recovering from a stall, its cron runs before the replicas are recounted, so
-    /// the failover code sees a stale count. Otherwise they are recounted at once, because the model already lets a
-    /// count be `LAG` ms out of date.
+    /// Resumes a frozen server. If the module has detected a stall, its cron runs before the replicas are recounted, so
+    /// the failover code sees a stale count. If the freeze went unnoticed, they are recounted at once, because the
+    /// model already lets a count be `LAG` ms out of date.
     fn thaw(&mut self, at: usize) {
         self.servers[at].is_frozen = false;
         if self.servers[at]
