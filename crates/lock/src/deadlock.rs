@@ -1,8 +1,8 @@
 //! Deadlock detection: a search for cycles in the wait-for graph.
 //!
-//! A waiting owner depends on the lock's holders, and on multi-key requests ahead of it in the queue. (Other requests
-//! ahead depend on the same holders.) A request that would close a cycle is refused at once, since none of the owners
-//! in the cycle could proceed.
+//! A waiting owner depends on the lock's holders, and on multi-key requests ahead of it in the queue. (Single-key
+//! requests ahead need no edge, since they wait for the same holders.) A request that would close a cycle is refused at
+//! once, since none of the owners in the cycle could proceed.
 //!
 //! The graph's nodes are owners, not connections, so an owner should stand for one thread of work. From each owner, a
 //! search follows only the requests made in the requester's database and by its ACL user. Applications with another

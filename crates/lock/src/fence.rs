@@ -163,8 +163,8 @@ impl Fence {
         }
     }
 
-    /// Makes all later tokens exceed `now`. A quorum node that may have forgotten its earlier tokens calls this, so
-    /// that it does not accept a low token from a coordinator whose clock is behind.
+    /// Makes all tokens minted later exceed `now`. A quorum node that may have forgotten its earlier tokens calls this,
+    /// so that it does not accept a low token from a coordinator whose clock is behind.
     pub fn begin(&mut self, now: UnixMicros) {
         self.highest = self.highest.max(now.0);
         if let Some(by_lock) = &mut self.by_lock {

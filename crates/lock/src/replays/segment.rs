@@ -12,6 +12,7 @@ pub(super) enum Kind {
     Granted,
     /// An acquire that was granted, and has since been released.
     Released,
+    /// An acquire that its client withdrew. Also serves as the tombstone that `forget_acquire` adds.
     GaveUp,
     /// A release. The entry's value encodes its reply.
     Replied,
