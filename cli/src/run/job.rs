@@ -37,7 +37,8 @@ pub(super) struct Job {
     /// The id of the command's process, and of its group.
     group: Pid,
     guard: Guard,
-    /// The time at which the guard process kills the job, unless a renewal of the lease postpones it.
+    /// When the guard process kills the job. The deadline follows the end of the lease, and stopping the job can bring
+    /// it forward.
     deadline: Instant,
     /// The command's exit status, once it has exited. The command's children may still be running.
     status: Option<u8>,

@@ -193,9 +193,9 @@ pub(super) fn status_of(sent: Sent, asked: MonotonicMicros, replied: MonotonicMi
     }
 }
 
-/// Whether an error reply to `STATUS` only means that `STATUS` is unavailable on the node. An older release complains
-/// that the key argument is missing. A node that was sent a dummy vote instead (see `link/aliases.rs`) rejects that
-/// vote's ttl or key.
+/// Whether this error only means that the node cannot run `STATUS`. Older releases require a key in every `LOCK.NODE`
+/// command, so they reply with an arity error. If a node lacks or denies `LOCK.NODE`, the link sends a vote with ttl 0
+/// instead (see `link/aliases.rs`), which fails on that ttl or on the ACL's key check.
 fn lacks_status(error: &str) -> bool {
     error.starts_with("ERR wrong number of arguments")
         || error.starts_with("ERR ttl ")

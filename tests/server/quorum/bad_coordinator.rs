@@ -90,8 +90,8 @@ on_servers! {
         let node = node(flavour);
         let clock = SetClock::new();
         clock.set_ahead(48 * HOUR_MS);
-        // Under load, a coordinator may stop waiting before the node has reported its time. So retry, with a new
-        // coordinator each time.
+        // The request waits at most `CLOCK_SYNC_TIMEOUT` for the node's clock reading, which may be too short under
+        // load. Retry with a new coordinator, so that each attempt is a first request.
         wait_until("a grant", || {
             let host = Server::build(flavour).coordinator_only().clock(&clock).start();
             set(&host, "quorum.node-timeout", "60000");

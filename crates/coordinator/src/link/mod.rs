@@ -68,8 +68,8 @@ impl Sent {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Report {
     Final(Sent),
-    /// The request has timed out, or is stuck behind a slow connection attempt. Carries the result to assume if the
-    /// sender stops waiting.
+    /// The request has timed out, or is stuck behind a slow connection attempt. A second report will follow. Carries
+    /// the `Failed` or `Unknown` result that the coordinator uses if it does not wait for that report.
     Overdue(Sent),
     /// The result of an overdue request, and its approximate latency in microseconds.
     Late(Sent, u64),

@@ -22,7 +22,7 @@ pub trait Caller {
     /// Whether the ACL lists `user`. Users that an authentication module creates are not listed.
     fn is_in_acl(&self, user: &[u8]) -> bool;
 
-    /// Whether `user` may publish to `channel`.
+    /// Whether the ACL channel patterns of `user` allow `channel`. Permission to run `PUBLISH` is not required.
     fn may_publish(&self, user: &[u8], channel: &[u8]) -> bool;
 
     /// Whether the client can be blocked, which is not possible in a transaction or script.

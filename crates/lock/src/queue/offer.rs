@@ -90,9 +90,9 @@ impl<C: Client> WaitTable<C> {
                 return Ok(Offer::Declined);
             }
             if !after_expiry {
-                // This lock was freed before its lease ended, but the waiter may still need other locks. Cache the free
-                // state, which clears the old deadline. Otherwise a hand-over after that deadline would be reported as
-                // an expiry.
+                // The lock is free, but its hand-over may come much later, because the waiter needs other locks too.
+                // Record it as free now, which clears any cached deadline. Otherwise that deadline could pass
+                // meanwhile, and the hand-over would report an expiry that never happened.
                 self.note_state(name, state);
             }
             return Ok(if self.heads_all(ticket) {

@@ -81,7 +81,7 @@ impl<C> WaitState<C> {
         self.unattended().is_some_and(|kept| kept.until <= now)
     }
 
-    /// The `QUEUE` state, if the waiter has no blocked client.
+    /// Returns this waiter's state if it is a `QUEUE` request between retries, with no client blocked on it.
     pub(crate) fn unattended(&self) -> Option<&Kept<C>> {
         match self {
             Self::Kept(kept) if kept.poll.is_none() => Some(kept),
