@@ -56,7 +56,10 @@ func (a *acquisition) run(ctx context.Context) (*term, error) {
 		}
 	}
 
-	leaving, cancel := withRunningTimeout(ctx, 0, a.grace())
+	// A direct request can outlast a short wait. That time counts towards the grace.
+	waitEnd, _ := waiting.Deadline()
+	overrun := min(max(time.Since(waitEnd), 0), directTimeout)
+	leaving, cancel := withRunningTimeout(ctx, 0, a.grace()-overrun)
 	defer cancel()
 	a.pauses = backoff{}
 	for leaving.Err() == nil {
@@ -143,10 +146,11 @@ func (a *acquisition) send(ctx context.Context, isLast bool) result {
 		a.subscriber.listen(a.id, a.listener)
 		queue = joinQueue(a.keep, a.subscriber.notifyChannel())
 	}
-	if a.firstSent.IsZero() {
-		a.firstSent = time.Now()
-	}
 	c := a.acquire(a.id, a.mode, queue)
+	if !a.firstSent.IsZero() { // A direct request ignores ctx, and a retry may be close to its deadline.
+		return a.transport.send(ctx, priority, c)
+	}
+	a.firstSent = time.Now()
 	switch direct, isAnswered := a.sendDirect(c); {
 	case isAnswered:
 		return direct

@@ -220,3 +220,45 @@ func TestACancelledCallerWithdrawsAfterItsBatchHasEnded(t *testing.T) {
 		}
 	})
 }
+
+// tryDirect returns how long an Acquire takes to fail, and how many direct requests it sends. The server answers each
+// request with reply, or is silent if reply is empty.
+func tryDirect(t *testing.T, wait time.Duration, reply string) (took time.Duration, requests int) {
+	synctest.Test(t, func(t *testing.T) {
+		server := &scriptedServer{rules: []step{{Request: "LOCK.*", Error: reply}}, stopped: make(chan struct{})}
+		s := newSession(server)
+		s.transport.direct = &directAdapter{
+			&clientAdapter{hasOwnHooks: func() bool { return false }},
+			func(ctx context.Context, commands []command) []result {
+				requests++
+				return server.executeDirect(ctx, commands)
+			},
+		}
+		s.transport.serverOf("k").isPrompt = true
+		locks := &Locks{session: s, calls: map[*call]struct{}{}}
+		start := time.Now()
+		if _, err := locks.Acquire(context.Background(), "k", Wait(wait)); err == nil {
+			t.Error("the lock was granted")
+		}
+		took = time.Since(start)
+		close(server.stopped)
+		locks.Close()
+		time.Sleep(time.Hour)
+	})
+	return took, requests
+}
+
+func TestADirectRequestDoesNotProlongAShortWait(t *testing.T) {
+	for _, wait := range []time.Duration{0, directTimeout / 10, 2 * directTimeout} {
+		if took, requests := tryDirect(t, wait, ""); took != wait+grace || requests != 1 {
+			t.Errorf("a wait of %v took %v, with %d direct requests", wait, took, requests)
+		}
+	}
+}
+
+// A retry may start just before the deadline, which a direct request would overrun.
+func TestARetryIsNotDirect(t *testing.T) {
+	if _, requests := tryDirect(t, 0, "LOADING Redis is loading the dataset in memory"); requests != 1 {
+		t.Errorf("want 1 direct request, got %d", requests)
+	}
+}
