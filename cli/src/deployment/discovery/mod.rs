@@ -11,6 +11,7 @@ use crate::connect::{Address, Connection, Mode, Node, Target, cluster, in_parall
 use crate::failure::{Failure, Result, status};
 use crate::reply::{items, text_field};
 use redis::cmd;
+use std::cmp::Reverse;
 
 /// The starting point of discovery.
 pub(crate) struct Entry {
@@ -176,16 +177,24 @@ impl Entry {
         let mut starts: Vec<_> = nodes.iter().collect();
         starts.sort_by_key(|member| (member.shard, !member.has_locks));
         starts.dedup_by_key(|member| member.shard);
-        let mut groups = in_parallel(starts, |start| shard::around(start, &nodes));
-        // Keep only one group per primary. A node that has missed a failover may list one shard as two.
-        let name = |group: &Group| group.servers.first().map(|first| first.node.to_string());
-        groups.sort_by_key(name);
-        groups.dedup_by(|one, other| {
-            let primaries = one.servers.first().zip(other.servers.first());
-            primaries.is_some_and(|(one, other)| one.is(other))
-        });
-        Ok(groups)
+        let groups = in_parallel(starts, |start| shard::around(start, &nodes));
+        Ok(one_per_primary(groups))
     }
+}
+
+/// Keeps one group per primary, since a node that has missed a failover may list one shard as two. Prefers the group
+/// in which the most servers answered: the other may know a replica only by an address that is unreachable from here.
+fn one_per_primary(mut groups: Vec<Group>) -> Vec<Group> {
+    groups.sort_by_key(|group| {
+        let name = group.servers.first().map(|first| first.node.to_string());
+        let answered = group.servers.iter().filter(|known| known.info.is_ok());
+        (name, Reverse(answered.count()))
+    });
+    groups.dedup_by(|one, other| {
+        let primaries = one.servers.first().zip(other.servers.first());
+        primaries.is_some_and(|(one, other)| one.is(other))
+    });
+    groups
 }
 
 impl Known {
@@ -393,5 +402,41 @@ impl Watch {
 
     pub(crate) fn views(&self) -> impl Iterator<Item = &View> {
         self.sentinels.iter().flat_map(|(_, view)| view)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Builds a group from addresses, of which only those on 127.0.0.1 have answered.
+    fn group(addresses: [&str; 2]) -> Group {
+        let known = |address: &str| Known {
+            node: Node(format!("redis://{address}").parse().unwrap()),
+            info: if address.starts_with("127.0.0.1:") {
+                Ok(Info(redis::Value::Nil))
+            } else {
+                Err(Failure::new(status::UNREACHABLE, "Connection refused"))
+            },
+            link: Link::None,
+            is_entry: false,
+        };
+        Group {
+            servers: addresses.map(known).into(),
+            ..Group::default()
+        }
+    }
+
+    #[test]
+    fn a_shard_that_is_listed_twice_keeps_its_reachable_addresses() {
+        let reachable = ["127.0.0.1:1", "127.0.0.1:2"];
+        let mapped = ["127.0.0.1:1", "127.0.0.9:2"];
+        let other = ["127.0.0.1:3", "127.0.0.9:4"];
+        for listed in [[reachable, other, mapped], [mapped, other, reachable]] {
+            let groups = one_per_primary(listed.map(group).into());
+            let servers = groups.iter().flat_map(|group| &group.servers);
+            let names: Vec<_> = servers.map(|known| known.node.to_string()).collect();
+            assert_eq!(names, [reachable, other].concat());
+        }
     }
 }
