@@ -17,6 +17,7 @@ type acquisition struct {
 	*session
 	id        string
 	firstSent time.Time // No later than the id first left the process.
+	graceEnd  time.Time // Zero until the wait is over.
 	listener  *listener
 	pauses    backoff
 	keyCheck  *time.Timer // Nil until the request is queued.
@@ -59,6 +60,7 @@ func (a *acquisition) run(ctx context.Context) (*term, error) {
 	// A direct request can outlast a short wait. That time counts towards the grace.
 	waitEnd, _ := waiting.Deadline()
 	overrun := min(max(time.Since(waitEnd), 0), directTimeout)
+	a.graceEnd = time.Now().Add(a.grace() - overrun)
 	leaving, cancel := withRunningTimeout(ctx, 0, a.grace()-overrun)
 	defer cancel()
 	a.pauses = backoff{}
@@ -146,11 +148,13 @@ func (a *acquisition) send(ctx context.Context, isLast bool) result {
 		a.subscriber.listen(a.id, a.listener)
 		queue = joinQueue(a.keep, a.subscriber.notifyChannel())
 	}
+	if a.firstSent.IsZero() {
+		a.firstSent = time.Now()
+	}
 	c := a.acquire(a.id, a.mode, queue)
-	if !a.firstSent.IsZero() { // A direct request ignores ctx, and a retry may be close to its deadline.
+	if isLast && time.Until(a.graceEnd) <= directTimeout { // A direct request ignores ctx, and could outlast the grace.
 		return a.transport.send(ctx, priority, c)
 	}
-	a.firstSent = time.Now()
 	switch direct, isAnswered := a.sendDirect(c); {
 	case isAnswered:
 		return direct

@@ -221,22 +221,21 @@ func TestACancelledCallerWithdrawsAfterItsBatchHasEnded(t *testing.T) {
 	})
 }
 
-// tryDirect returns how long an Acquire takes to fail, and how many direct requests it sends. The server answers each
+// tryDirect returns how long an Acquire takes to fail, and when it sends direct requests. The server answers each
 // request with reply, or is silent if reply is empty.
-func tryDirect(t *testing.T, wait time.Duration, reply string) (took time.Duration, requests int) {
+func tryDirect(t *testing.T, wait time.Duration, reply string) (took time.Duration, sent []time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		server := &scriptedServer{rules: []step{{Request: "LOCK.*", Error: reply}}, stopped: make(chan struct{})}
-		s := newSession(server)
+		s, start := newSession(server), time.Now()
 		s.transport.direct = &directAdapter{
 			&clientAdapter{hasOwnHooks: func() bool { return false }},
 			func(ctx context.Context, commands []command) []result {
-				requests++
+				sent = append(sent, time.Since(start))
 				return server.executeDirect(ctx, commands)
 			},
 		}
 		s.transport.serverOf("k").isPrompt = true
 		locks := &Locks{session: s, calls: map[*call]struct{}{}}
-		start := time.Now()
 		if _, err := locks.Acquire(context.Background(), "k", Wait(wait)); err == nil {
 			t.Error("the lock was granted")
 		}
@@ -245,20 +244,23 @@ func tryDirect(t *testing.T, wait time.Duration, reply string) (took time.Durati
 		locks.Close()
 		time.Sleep(time.Hour)
 	})
-	return took, requests
+	return took, sent
 }
 
 func TestADirectRequestDoesNotProlongAShortWait(t *testing.T) {
 	for _, wait := range []time.Duration{0, directTimeout / 10, 2 * directTimeout} {
-		if took, requests := tryDirect(t, wait, ""); took != wait+grace || requests != 1 {
-			t.Errorf("a wait of %v took %v, with %d direct requests", wait, took, requests)
+		if took, sent := tryDirect(t, wait, ""); took != wait+grace || len(sent) != 1 {
+			t.Errorf("a wait of %v took %v, with direct requests at %v", wait, took, sent)
 		}
 	}
 }
 
-// A retry may start just before the deadline, which a direct request would overrun.
-func TestARetryIsNotDirect(t *testing.T) {
-	if _, requests := tryDirect(t, 0, "LOADING Redis is loading the dataset in memory"); requests != 1 {
-		t.Errorf("want 1 direct request, got %d", requests)
+// An early retry must be direct, because only the direct timeout replaces a silent connection within the grace.
+func TestARetryIsDirectUnlessItCouldOutlastTheGrace(t *testing.T) {
+	for range 200 { // The pauses are random, so only some calls retry near the end of the grace.
+		_, sent := tryDirect(t, 0, "LOADING Redis is loading the dataset in memory")
+		if len(sent) < 2 || slices.Max(sent)+directTimeout > grace {
+			t.Fatalf("direct requests at %v", sent)
+		}
 	}
 }
