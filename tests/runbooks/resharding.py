@@ -55,9 +55,22 @@ def await_approval(options, cluster):
     wait_until("a clean bill", lambda: examine(options, cluster) == (0, [], [], False))
 
 
+def all_list_as_one_shard(cluster, *members):
+    """Whether each node's CLUSTER SHARDS has an entry with all of `members`."""
+    ids = [node_id(member) for member in members]
+    return all(
+        any(all(name in str(shard) for name in ids) for shard in node.call("CLUSTER", "SHARDS"))
+        for node in cluster.processes
+    )
+
+
 def fail_over_with_open_slot(options, cluster, primary, replica):
     """Returns the primary afterwards. Only Valkey's replicas know of an open slot."""
     knows = "valkey" in cluster.flavour
+    if knows:
+        # A node that has a stale shard id for the new replica would take the failover for a move
+        # to another shard, and stop importing the slot.
+        wait_until("the shard ids agree", lambda: all_list_as_one_shard(cluster, primary, replica))
     status, (problem,), _, two_holders = examine(options, cluster)
     assert (status, two_holders) == (1, not knows), problem
     for flags in (["--dry-run"], ["--accept-quiet-time"]):
