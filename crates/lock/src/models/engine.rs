@@ -514,9 +514,10 @@ impl Model {
             }
             holder.holds += 1;
             holder.request = params.request.or(holder.request);
-            if let Some(key) = key {
-                self.requests.insert(key, holder.grant);
-            }
+        }
+        // Record a retry too: its grant supersedes a withdrawal that arrived while the retry was blocked.
+        if let Some(key) = key {
+            self.requests.insert(key, holder.grant);
         }
         let unclaimed = self.unclaimed.remove(&holder.grant);
         let is_first_claim = is_repeated && unclaimed.is_some_and(|end| self.monotonic < end);
@@ -1136,6 +1137,28 @@ mod tests {
         let holds = [read("a", 0), read("b", 0), write("a", 1), write("c", 2)];
         let waits = [write("a", 2), write("d", 1), write("e", 0), write("c", 0)];
         [&holds[..], &waits, &[Op::Release(0, 0), write("a", 2)]].concat()
+    }
+
+    /// `QUEUE 0` does not remove a `BLOCK` request with the same id. Once that request is granted, a further copy must
+    /// get the grant too, not `ENDED`.
+    #[test]
+    fn a_granted_retry_supersedes_a_withdrawal() {
+        let ask = |wait_kind| {
+            Op::Ask(Params {
+                ttl: 22,
+                request: Some(0),
+                ..params("a", wait_kind)
+            })
+        };
+        let history = [
+            ask(WaitKind::No),
+            Op::Quiet(0),
+            ask(WaitKind::Block(None)),
+            ask(WaitKind::GiveUp),
+            Op::Pass(12),
+            ask(WaitKind::No),
+        ];
+        check(history).unwrap();
     }
 
     fn at(ms: u64) -> Now {
