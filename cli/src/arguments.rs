@@ -1,6 +1,6 @@
 //! The subcommands and top-level options, as clap definitions.
 
-use crate::{connect, doctor, failover, list, release, run, show, top};
+use crate::{connect, doctor, failover, list, release, run, setup, show, top};
 use clap::{ArgAction, Args, Parser, Subcommand};
 
 const ENVIRONMENT: &str =
@@ -47,6 +47,10 @@ pub(crate) enum Command {
     Top(top::Options),
     /// Move the primary to a replica, without the quiet time
     Failover(failover::Options),
+    /// Add the module to the configuration of a server on this host
+    Setup(setup::Options),
+    /// Take the module out of the configuration of a server on this host
+    Remove(setup::Request),
 }
 
 /// Shows the held, contended and watched locks of a server

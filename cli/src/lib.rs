@@ -1,5 +1,5 @@
-//! The `redis-lock` command: runs jobs under a lock, shows and releases locks, checks a deployment,
-//! and moves its primary.
+//! The `redis-lock` command: runs jobs under a lock, shows and releases locks, sets up and checks a
+//! deployment, and moves its primary.
 //!
 //! [`main`] parses the command line into [`Arguments`], and turns the connection options into a
 //! `Target`: addresses, credentials and certificates. It passes the target to the `run` function in
@@ -11,18 +11,21 @@
 //! - `connect` opens a `Connection` to the target: directly, through Sentinel, or in a cluster.
 //! - `inspect` reads and formats locks for `list`, `show` and `top`.
 //! - `deployment` discovers replicas, Sentinels and shards, mainly for `doctor` and `failover`.
+//! - `config` and `host` read a local server's files, process and service, for `setup`, `remove` and `doctor`.
 //!
 //! Only the `run` subcommand is asynchronous. It holds its lock through the client library,
 //! `redis_lock_client`.
 
 mod arguments;
 mod command_line;
+mod config;
 mod connect;
 mod deployment;
 mod doctor;
 mod duration;
 mod failover;
 mod failure;
+mod host;
 mod inspect;
 mod key;
 mod list;
@@ -31,6 +34,7 @@ mod ready;
 mod release;
 mod reply;
 mod run;
+mod setup;
 mod show;
 mod text;
 mod tls_errors;
@@ -93,18 +97,19 @@ fn execute(command: Command, mut connection: connect::Options) -> Result<u8> {
     if let Command::Top(options) = &command {
         connection.urls.extend(options.url.clone());
     }
-    let target = match &command {
-        Command::Failover(options) if options.before_stop => connection.stopping_server()?,
-        _ => connection.target()?,
-    };
     match command {
-        Command::Run(options) => run::run(&target, &options),
-        Command::List(options) => list::run(target, &options),
-        Command::Show(options) => show::run(&target, &options),
-        Command::Release(options) => release::run(&target, &options),
-        Command::Doctor(options) => doctor::run(&target, &options),
-        Command::Ready => ready::run(&target),
-        Command::Top(options) => top::run(target, &options),
-        Command::Failover(options) => failover::run(&target, &options),
+        Command::Run(options) => run::run(&connection.target()?, &options),
+        Command::List(options) => list::run(connection.target()?, &options),
+        Command::Show(options) => show::run(&connection.target()?, &options),
+        Command::Release(options) => release::run(&connection.target()?, &options),
+        Command::Doctor(options) => doctor::run(&connection.target()?, &options),
+        Command::Ready => ready::run(&connection.target()?),
+        Command::Top(options) => top::run(connection.target()?, &options),
+        Command::Failover(options) if options.before_stop => {
+            failover::run(&connection.stopping_server()?, &options)
+        }
+        Command::Failover(options) => failover::run(&connection.target()?, &options),
+        Command::Setup(options) => setup::run(&connection, &options),
+        Command::Remove(request) => setup::remove(&connection, &request),
     }
 }

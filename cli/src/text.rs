@@ -1,6 +1,8 @@
 //! Formats keys, owners and durations for display.
 
 use std::fmt::Write;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 
 /// Makes untrusted bytes safe for a terminal. Invalid UTF-8 and unprintable characters, such as control codes and
 /// text-direction marks, become backslash escapes.
@@ -19,6 +21,11 @@ pub(crate) fn escape(bytes: &[u8]) -> String {
         }
     }
     text
+}
+
+/// Formats a path for a terminal.
+pub(crate) fn shown(path: &Path) -> String {
+    escape(path.as_os_str().as_bytes())
 }
 
 /// The inverse of [`escape`]. Returns `None` for text that `escape` could not have produced.

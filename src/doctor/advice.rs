@@ -5,9 +5,9 @@
 pub(super) const NOTE: &str = "Note: ";
 
 /// The advice for enabling the append-only file. The module cannot tell whether doing so is safe on this host, so the
-/// advice points to commands in the manual that check it first.
-pub(super) const SWITCH_ON: &str = "Switch appendonly on with the first block of step 2 in the manual's setup.md: \
-                                    without its checks, a restart can erase data.";
+/// advice points to steps in the manual that check it first.
+pub(super) const SWITCH_ON: &str = "Switch appendonly on only with the steps in the manual's append-only.md: \
+                                    without their checks, a restart can erase data.";
 
 /// The server state on which the advice is based.
 #[derive(Clone, Debug, Default)]
@@ -141,6 +141,14 @@ fn persistence(facts: &Facts) -> Option<String> {
             facts.quiet_time_remedy()
         ));
     }
+    // Leave it to the operator whether to change how the data is stored. `lock.max-ttl` alone keeps one holder.
+    if facts.append_only == AppendOnly::Off {
+        return Some(format!(
+            "A crash loses recent locks, and {TWO_HOLDERS}. {} It costs a pause after each start. To avoid that \
+             pause, and on a node of a quorum, sync every write instead: see the manual's append-only.md.",
+            facts.quiet_time_remedy()
+        ));
+    }
     let wanted = [
         ("appendfsync always", !settings.syncs_always),
         (
@@ -152,18 +160,11 @@ fn persistence(facts: &Facts) -> Option<String> {
         .into_iter()
         .filter_map(|(setting, is_missing)| is_missing.then_some(setting))
         .collect();
-    let mut steps = Vec::new();
-    if facts.append_only == AppendOnly::Off {
-        steps.push(SWITCH_ON.to_owned());
-    }
-    if !missing.is_empty() {
-        steps.push(facts.remedy(&missing));
-    }
-    (!steps.is_empty()).then(|| {
+    (!missing.is_empty()).then(|| {
         format!(
             "A crash loses recent locks, and {TWO_HOLDERS}. {} Or set lock.max-ttl, which costs a pause \
              after each start instead of a disk sync for each write.",
-            steps.join(" ")
+            facts.remedy(&missing)
         )
     })
 }
@@ -336,7 +337,7 @@ mod tests {
             (|facts| facts.may_evict = true, "noeviction. A full server"),
             (
                 |facts| (facts.replicas, facts.has_quiet_time) = (0, false),
-                "can erase data. Send CONFIG SET appendfsync always.",
+                "Send CONFIG SET lock.max-ttl 60000.",
             ),
             (
                 |facts| {

@@ -11,5 +11,5 @@ mod tls;
 
 pub(crate) use address::ALWAYS_VERIFIED;
 pub(crate) use node::{Address, Connection, Mode, Node, TIMEOUT, in_parallel};
-pub(crate) use options::{Options, VISIBLE_PASSWORD};
+pub(crate) use options::{Defaults, Options, VISIBLE_PASSWORD};
 pub(crate) use target::Target;

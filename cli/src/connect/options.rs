@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 const DEFAULT_HOST: &str = "127.0.0.1";
 
-#[derive(Args)]
+#[derive(Args, Clone)]
 #[group(id = "connection")]
 #[command(next_help_heading = "Connection")]
 pub(crate) struct Options {
@@ -57,6 +57,19 @@ pub(crate) struct Options {
         global = true
     )]
     cert_key: Option<PathBuf>,
+    /// The password to use if neither the URL nor the environment has one.
+    #[arg(skip)]
+    default_password: Option<String>,
+}
+
+/// What a server's own configuration says about how to connect to it.
+#[derive(Default)]
+pub(crate) struct Defaults {
+    /// Must be `None` if the options have an address.
+    pub(crate) url: Option<String>,
+    pub(crate) password: Option<String>,
+    /// The CA certificates, the client certificate and its key.
+    pub(crate) tls_files: [Option<PathBuf>; 3],
 }
 
 impl Options {
@@ -69,7 +82,7 @@ impl Options {
             &parts.sentinel
         })?;
         let certificates = self.certificates(&mut addresses)?;
-        let password = environment::password()?;
+        let password = environment::password()?.or(self.default_password.clone());
         let user = trimmed(self.user.as_deref());
 
         let mut nodes = Vec::new();
@@ -132,6 +145,46 @@ impl Options {
         let target = self.target()?;
         if target.seeds.len() != 1 || target.service.is_some() {
             return Err(refusal());
+        }
+        Ok(target)
+    }
+
+    /// Whether the command line or the environment names a server.
+    pub(crate) fn has_address(&self) -> bool {
+        !self.urls.is_empty()
+            || self.host.is_some()
+            || self.port.is_some()
+            || !matches!(environment::urls(), Ok((_, None)))
+    }
+
+    /// Returns the one server that `setup` or `remove` is about. The options override `defaults`.
+    pub(crate) fn own_server(&self, defaults: &Defaults) -> Result<Target> {
+        let mut options = self.clone();
+        if let Some(url) = &defaults.url {
+            options.urls = vec![url.clone()];
+            options.sentinel = None;
+        }
+        options.default_password.clone_from(&defaults.password);
+        let seeds = options.addresses()?.seeds;
+        let is_tls = options.tls || seeds.iter().any(|seed| seed.parts.is_tls);
+        let [cacert, cert, key] = defaults
+            .tls_files
+            .clone()
+            .map(|file| file.filter(|_| is_tls));
+        if seeds.iter().all(|seed| seed.parts.cacert.is_none()) {
+            options.cacert = options.cacert.or(cacert);
+        }
+        if options.cert.is_none()
+            && options.cert_key.is_none()
+            && seeds.iter().all(|seed| seed.parts.cert.is_none())
+        {
+            (options.cert, options.cert_key) = (cert, key);
+        }
+        let target = options.target()?;
+        if target.seeds.len() != 1 || target.service.is_some() {
+            return Err(Failure::usage(
+                "give the address of one server on this host, and no --sentinel",
+            ));
         }
         Ok(target)
     }

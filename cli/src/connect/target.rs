@@ -45,6 +45,27 @@ impl Target {
         self.first_to_succeed(named).ok()
     }
 
+    /// The environment variables with which another run of this command would log in as this one does.
+    pub(crate) fn logins(&self) -> Vec<(&'static str, String)> {
+        let server = self.seeds.first().map(|node| node.0.redis_settings());
+        let values = [
+            (
+                "REDIS_LOCK_USER",
+                server.and_then(RedisConnectionInfo::username),
+            ),
+            (
+                "REDIS_LOCK_AUTH",
+                server.and_then(RedisConnectionInfo::password),
+            ),
+            ("REDIS_LOCK_SENTINEL_USER", self.sentinel_login.username()),
+            ("REDIS_LOCK_SENTINEL_AUTH", self.sentinel_login.password()),
+        ];
+        values
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, value?.to_owned())))
+            .collect()
+    }
+
     /// Connects to any coordinator of a quorum.
     pub(crate) fn connect_to_coordinator(&self) -> Result<Connection> {
         self.ensure_no_sentinel()?;

@@ -8,13 +8,15 @@ use redis::Value;
 
 /// The key to pass to `LOCK.QINFO` when only the nodes' health is of interest. The name is arbitrary, since the command
 /// only reads the key.
-const PROBE_KEY: &str = "redis-lock:doctor";
+pub(crate) const PROBE_KEY: &str = "redis-lock:doctor";
 
 /// One of the nodes in `quorum.nodes`, with its health as the coordinator reports it.
 pub(crate) struct Listed {
     pub(crate) address: Address,
     /// The error that the coordinator reports for this node, unless it is `NOPERM`.
     pub(crate) fault: Option<String>,
+    /// The `NOPERM` error with which the node denies the command for votes, whatever the key.
+    pub(crate) denial: Option<String>,
     /// The latency of the node's last late vote on an acquire, renewal or release. `None` unless the coordinator
     /// currently considers the node slow.
     pub(crate) slow_vote_ms: Option<i64>,
@@ -47,6 +49,7 @@ pub(crate) fn listed(reply: &Value) -> Vec<Listed> {
                 .into_iter()
                 .filter_map(|name| text_field(node, name))
                 .find(|error| !error.contains("NOPERM")),
+            denial: text_field(node, "vote-error").filter(|error| error.contains("NOPERM")),
             slow_vote_ms: number_field(node, "slow-vote-ms"),
         })
     };

@@ -70,15 +70,20 @@ pub(super) fn restart_loss(members: &[Member]) -> Option<String> {
             "The append-only file is off, so the restart {LOSS}."
         ));
     }
-    let who = if primary.lacks_append_only_file() {
+    Some(loss_with_replicas(&names, primary.lacks_append_only_file()))
+}
+
+/// Describes what a restart erases if the servers `names` of a shard have no append-only file.
+pub(crate) fn loss_with_replicas(names: &str, includes_primary: bool) -> String {
+    let who = if includes_primary {
         "A primary without it"
     } else {
         "After a failover, a primary without it"
     };
-    Some(format!(
+    format!(
         "The append-only file is off on {names}. {who} that restarts before it is replaced, as under systemd, {LOSS}, \
          and its replicas then erase their newer data too."
-    ))
+    )
 }
 
 /// Like [`restart_loss`], for the nodes of a quorum.

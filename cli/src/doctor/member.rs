@@ -1,11 +1,12 @@
 //! One server as the doctor sees it: its `INFO`, clock, settings and `LOCK.DOCTOR` findings.
 
-use super::append_only;
 use super::report::{HEALTHY, NextStart, Report};
+use super::{append_only, files};
 use crate::connect::Node;
 use crate::deployment::discovery::{Known, Link};
 use crate::deployment::{Clock, Info, NOTE, Server};
 use crate::failure::{Result, status};
+use crate::host::Process;
 use crate::reply::{items, text, text_field};
 use redis::Value;
 
@@ -17,10 +18,18 @@ const IS_REPLICA: &str = "This server grants no locks now: it is a replica";
 /// would otherwise count as a problem.
 const OLD_VALKEY: &str = "This version of Valkey";
 
-/// Older modules advise enabling the append-only file with these words, without first checking that this is safe. The
-/// doctor replaces them with [`CHECKED_ADVICE`].
-const UNCHECKED_ADVICE: &str = "Send CONFIG SET appendonly yes";
-const CHECKED_ADVICE: &str = "Run the first block of step 2 in the manual's setup.md. Only if it succeeds, set appendonly yes";
+/// The words with which older modules advise enabling the append-only file, each with the doctor's replacement. The
+/// first skips the checks that make it safe, and the second names steps that are not on that page.
+const OUTDATED_ADVICE: [(&str, &str); 2] = [
+    (
+        "Send CONFIG SET appendonly yes",
+        "Follow the manual's append-only.md. Only if its check succeeds, set appendonly yes",
+    ),
+    (
+        "the first block of step 2 in the manual's setup.md",
+        "the steps in the manual's append-only.md",
+    ),
+];
 
 /// The `CONFIG GET` patterns to use if `LOCK.DOCTOR SETTINGS` is unavailable, as with an older
 /// module or on a server that is only a coordinator.
@@ -110,6 +119,12 @@ impl Member {
         if let Some(info) = member.info.as_ref().filter(|info| append_only::is_on(info)) {
             append_only::examine(&mut member.server, info, &mut member.report);
         }
+        if let Some(info) = &member.info
+            && let Some(config) =
+                Process::of(&member.server.node, info).and_then(|process| process.config(info))
+        {
+            files::examine(&config, info, &mut member.report);
+        }
         member
     }
 
@@ -161,7 +176,9 @@ impl Member {
             } else if line.starts_with(OLD_VALKEY) {
                 self.report.warnings.push(line);
             } else if line != HEALTHY && !line.starts_with(IS_REPLICA) {
-                let problem = line.replace(UNCHECKED_ADVICE, CHECKED_ADVICE);
+                let problem = OUTDATED_ADVICE
+                    .iter()
+                    .fold(line, |line, (old, new)| line.replace(old, new));
                 self.report.problems.push(problem);
             }
         }

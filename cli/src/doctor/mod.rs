@@ -5,16 +5,22 @@ mod append_only;
 mod cluster;
 mod compare;
 mod cost;
+mod files;
 mod forecast;
 mod member;
 mod quorum;
 mod report;
 mod shard;
 mod slots;
+mod votes;
 mod watchers;
+
+pub(crate) use forecast::loss_with_replicas;
+pub(crate) use shard::needed_down_after_ms;
 
 use crate::connect::{Target, in_parallel};
 use crate::deployment::discovery::{self, Entry, Supervisor};
+use crate::deployment::{Info, Server};
 use crate::failure::{Result, status};
 use crate::output::{print, print_json};
 use clap::Args;
@@ -24,8 +30,7 @@ use member::{Found, Member};
 use report::{NextStart, Report};
 use serde_json::json;
 
-/// The line that tells the operator that `CONFIG REWRITE` is safe. The script in docs/setup.md searches for its first
-/// words before it saves the configuration.
+/// The line that tells the operator that `CONFIG REWRITE` is safe. Operators' scripts search for its first words.
 const WOULD_START: &str = "Every server would start again after CONFIG REWRITE.";
 
 #[derive(Args)]
@@ -60,11 +65,7 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
         print(report.lines().into_iter().chain([total(problems)]))?;
         return Ok(exit_status(problems));
     }
-    let mut findings = Findings::default();
-    for entry in discovery::entries(target)? {
-        examine(entry, &mut findings)?;
-    }
-    let Findings { reports, costs } = findings;
+    let Findings { reports, costs } = examine_all(target)?;
     let cost = Cost::worst(costs);
     let problems: usize = reports.iter().map(Report::problem_count).sum();
     // If two holders are possible, count at least one problem, even if no server reported any.
@@ -93,6 +94,32 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
         )?;
     }
     Ok(exit_status(problems))
+}
+
+/// The deployment's problems, each with the address of its server or Sentinel. A missing module is not among them.
+pub(crate) fn problems(target: &Target) -> Result<Vec<(String, String)>> {
+    let reports = examine_all(target)?.reports.into_iter();
+    let with_node =
+        |Report { node, problems, .. }| problems.into_iter().map(move |text| (node.clone(), text));
+    Ok(reports.flat_map(with_node).collect())
+}
+
+/// Checks that a server would get its data back from its append-only file. Returns the problems and the warnings.
+pub(crate) fn check_append_only_file(
+    server: &mut Server,
+    info: &Info,
+) -> (Vec<String>, Vec<String>) {
+    let mut report = Report::new(&server.node);
+    append_only::examine(server, info, &mut report);
+    (report.problems, report.warnings)
+}
+
+fn examine_all(target: &Target) -> Result<Findings> {
+    let mut findings = Findings::default();
+    for entry in discovery::entries(target)? {
+        examine(entry, &mut findings)?;
+    }
+    Ok(findings)
 }
 
 fn total(problems: usize) -> String {

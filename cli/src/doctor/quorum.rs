@@ -4,6 +4,7 @@ use super::compare;
 use super::cost::{Cost, Pause, time, verdict};
 use super::forecast::node_restart_loss;
 use super::member::{Found, Member};
+use super::votes;
 use crate::connect::{Address, in_parallel};
 use crate::deployment::coordinator::{self, Listed};
 use crate::text::duration;
@@ -24,6 +25,9 @@ pub(super) fn examine(coordinator: &mut Member) -> Option<(Vec<Member>, Cost)> {
         move |listed| Member::examine(node.at(&listed.address), Found::Discovered)
     });
 
+    in_parallel(nodes.iter_mut().zip(&listed), |(node, listed)| {
+        votes::check_rights(node, listed)
+    });
     let others = nodes
         .iter_mut()
         .filter(|node| !node.is_same_server(coordinator));
@@ -150,6 +154,7 @@ fn list(coordinator: &mut Member) -> Vec<Listed> {
             let listed = |address| Listed {
                 address,
                 fault: None,
+                denial: None,
                 slow_vote_ms: None,
             };
             addresses.map(listed).collect()

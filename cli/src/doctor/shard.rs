@@ -17,7 +17,7 @@ pub(super) const USUAL_LAG_S: u64 = 2;
 
 /// The lowest `down-after-milliseconds` that the doctor accepts for a `min-replicas-max-lag` of `lag_s` seconds. An
 /// isolated primary must have begun to refuse writes before Sentinel replaces it.
-pub(super) fn needed_down_after_ms(lag_s: u64) -> u64 {
+pub(crate) fn needed_down_after_ms(lag_s: u64) -> u64 {
     lag_s.saturating_add(3).saturating_mul(1_000)
 }
 

@@ -22,6 +22,9 @@ pub(crate) struct Options {
     /// Go ahead even if no proof can end the quiet time of the new primary
     #[arg(long)]
     pub(super) accept_quiet_time: bool,
+    /// Go ahead even if the replicas lack the module, in order to remove it
+    #[arg(long)]
+    pub(super) without_module: bool,
     /// Only check whether a failover would work, and change nothing
     #[arg(long)]
     pub(super) dry_run: bool,
@@ -29,7 +32,7 @@ pub(crate) struct Options {
     #[arg(long)]
     pub(super) no_rewrite: bool,
     /// Prepare for the stop of the server at --url: a primary hands over, a replica waits until it can be spared
-    #[arg(long, conflicts_with_all = ["to", "accept_quiet_time"])]
+    #[arg(long, conflicts_with_all = ["to", "accept_quiet_time", "without_module"])]
     pub(crate) before_stop: bool,
 }
 

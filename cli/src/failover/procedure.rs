@@ -57,12 +57,15 @@ pub(super) fn check(target: &Target, options: &Options) -> Result<Checked> {
     let group = find(target, options, &mut checks)?;
     let is_cluster = matches!(group.supervisor, Supervisor::Cluster(_));
     let mut shard = Shard::new(group.servers, options.timeout, &mut checks)?;
+    for replica in &mut shard.replicas {
+        replica.needs_module = !options.without_module;
+    }
     // A cluster persists its nodes' roles itself, so it needs no CONFIG REWRITE.
     let saves_roles = !is_cluster && !options.no_rewrite;
 
     let (plan, candidates) = plan(group.supervisor, options, &mut shard, &mut checks)?;
     login::check(&mut shard, &candidates, &mut checks)?;
-    if !options.accept_quiet_time {
+    if !options.accept_quiet_time && !options.without_module {
         proof::check(&mut shard, &candidates, is_cluster, &mut checks)?;
     }
     // Sentinel runs CONFIG REWRITE even with `--no-rewrite`.

@@ -17,13 +17,15 @@ pub(super) struct Replica {
     pub(super) server: Server,
     /// The replica's `INFO` from before the failover.
     pub(super) info: Info,
+    /// Whether the replica may take over only if it has the module.
+    pub(super) needs_module: bool,
 }
 
 impl Replica {
     pub(super) fn check(&self) -> Result<()> {
         let problem = if !self.info.is_linked() {
             "is not in sync with the primary yet"
-        } else if !self.info.has_module() {
+        } else if self.needs_module && !self.info.has_module() {
             "has not loaded the redis-lock module"
         } else {
             return Ok(());
@@ -66,6 +68,7 @@ impl Shard {
                     server: Server::new(old.node.at(&address)),
                     address,
                     info: info?,
+                    needs_module: true,
                 }),
                 (_, Err(failure)) => checks.warn(format!(
                     "the replica {node} cannot be reached, and takes no part: {failure}"

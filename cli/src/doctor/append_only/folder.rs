@@ -1,10 +1,10 @@
 //! Detects servers that share an append-only file, or would share one once it is enabled.
 
-use super::host::{self, Process};
 use super::{CHECK_FOLDER, Risk, is_on};
 use crate::connect::Node;
 use crate::deployment::{Info, Server};
 use crate::failure::{Failure, Result};
+use crate::host::{self, Process};
 use crate::reply::text_field;
 use std::fmt::Display;
 use std::fs;

@@ -4,7 +4,6 @@
 //! loaded, and before the restart that upgrades it.
 
 mod folder;
-mod host;
 mod replay;
 mod saved_user;
 
@@ -30,7 +29,7 @@ enum Occasion {
     /// A normal `doctor` run on a server with the AOF enabled. Some unconfirmed risks are downgraded to warnings, so
     /// that a healthy deployment passes.
     Routine,
-    /// A `doctor --before-aof` run, during set-up. The check is stricter, since the operator is about to enable the AOF
+    /// A `doctor --before-aof` run. The check is stricter, since the operator is about to enable the AOF
     /// and may add ACL users afterwards.
     SetUp,
 }

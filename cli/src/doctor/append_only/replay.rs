@@ -4,10 +4,10 @@
 //! transactions with the default user's rights, and skip the commands that this user may not run (redis/redis#14541,
 //! valkey-io/valkey#3983).
 
-use super::host::Process;
 use super::{Occasion, Risk, saved_user};
 use crate::deployment::{Info, Server};
 use crate::failure::Result;
+use crate::host::Process;
 use crate::reply::{error, info_lines, items, list_field, text};
 use redis::Value;
 
@@ -57,7 +57,15 @@ pub(super) fn check(server: &mut Server, info: &Info, occasion: Occasion) -> Res
     // permission each one would be recorded as a denial in the ACL log.
     server.call(("ACL", "DRYRUN", "default", "INFO"))?;
     let mut risks = Vec::new();
-    let unknown = dry_run(server, &[FRAMING, GENERATED])?.unknown;
+    let mut unknown = dry_run(server, &[FRAMING, GENERATED])?.unknown;
+    if unknown.iter().any(|name| name == "SREM") && is_spop_unused(server)? {
+        unknown.retain(|name| name != "SREM");
+        risks.push(Risk::Possible(
+            "rename-command hides SPOP and SREM. If SPOP has another name, do not use it: the server would write SREM \
+             to its append-only file, and could not start from that."
+                .to_owned(),
+        ));
+    }
     if !unknown.is_empty() {
         risks.push(Risk::Serious(format!(
             "rename-command hides {}, which the server itself writes to its append-only file. It cannot start from \
@@ -79,16 +87,18 @@ pub(super) fn check(server: &mut Server, info: &Info, occasion: Occasion) -> Res
     Ok(risks)
 }
 
+/// Whether `SPOP` is hidden, and was not called under another name. The server writes `SREM` only in its place.
+fn is_spop_unused(server: &mut Server) -> Result<bool> {
+    let is_hidden = !dry_run(server, &["SPOP _"])?.unknown.is_empty();
+    Ok(is_hidden && !was_called(&Info(server.call(("INFO", "commandstats"))?), "SPOP"))
+}
+
 /// Whether this server version replays transactions with the default user's rights. Returns `None` for Valkey after
 /// 9.1.0, which may have the fix. The runbook tests compare the doctor's verdict with real restarts.
 fn replays_as_default_user(info: &Info) -> Option<bool> {
-    let version = |field| -> Vec<u32> {
-        let parts = info.field(field).split('.');
-        parts.map_while(|part| part.parse().ok()).collect()
-    };
-    let valkey = version("valkey_version");
+    let valkey = info.version("valkey_version");
     if valkey.is_empty() {
-        Some(version("redis_version") < vec![8, 6])
+        Some(info.version("redis_version") < vec![8, 6])
     } else {
         (valkey <= vec![9, 1, 0]).then_some(true)
     }
@@ -100,9 +110,11 @@ fn check_rights(server: &mut Server, info: &Info, occasion: Occasion) -> Result<
     let common = dry_run(server, &[GENERATED, ORDINARY, &selects])?;
     let rare = dry_run(server, &[RARE])?.denied;
     let has_transactions = TRANSACTIONS.iter().any(|name| was_called(&usage, name));
+    // The statistics do not show whether a rare command ran inside a transaction, and usually it ran alone. So a
+    // routine check only warns of it, below.
     let used = rare
         .iter()
-        .find(|name| has_transactions && was_called(&usage, name));
+        .find(|name| occasion == Occasion::SetUp && has_transactions && was_called(&usage, name));
     if let Some(command) = common.denied.first().or(used) {
         let text = format!(
             "This server's ACL restricts {command} for the default user. {EFFECT} {}",
@@ -118,18 +130,18 @@ fn check_rights(server: &mut Server, info: &Info, occasion: Occasion) -> Result<
             Risk::Serious(text)
         }));
     }
-    if let Some(process) = Process::of(&server.node, info)
-        && let Some(file) = saved_user::restricting_file(&process, info.field("config_file"))
+    if let Some(config) = Process::of(&server.node, info).and_then(|process| process.config(info))
+        && let Some(place) = saved_user::restriction(&config)
     {
         return Ok(Some(Risk::Serious(format!(
-            "This server's default user has rights that are not saved in {file}, so the next start denies it writes. \
+            "This server's default user has rights that are not saved {place}, so the next start denies it writes. \
              {EFFECT}"
         ))));
     }
     Ok((!rare.is_empty()).then(|| {
         Risk::Possible(format!(
             "The default user may not run {}. Keep them out of transactions and scripts, or the server drops them \
-             when it loads its append-only file.",
+             when it loads its append-only file. If one has run in them, send BGREWRITEAOF before a restart.",
             rare.join(", ")
         ))
     }))

@@ -1,0 +1,390 @@
+//! Chooses the lines that `setup` appends to the main configuration file.
+//!
+//! A setting gets a line only if the configuration lacks it or has the server's default. Any other value is the
+//! operator's choice, and stays.
+
+use super::Options;
+use super::edit::Edit;
+use super::instance::Running;
+use super::plan::Plan;
+use super::prerequisites;
+use super::remove::loads_module;
+use super::settings::{MAX_LAG, MAX_TTL, MIN_REPLICAS};
+use crate::config::words::quote;
+use crate::config::{Config, Directive, Origin};
+use crate::connect::Address;
+use crate::deployment::Server;
+use crate::failure::{Failure, Result};
+use crate::reply::{items, text};
+use crate::text::shown;
+use std::os::unix::ffi::OsStrExt;
+use std::path;
+use std::time::Duration;
+
+/// The comment above the appended lines.
+pub(super) const HEADING: &str = "# Added by redis-lock setup";
+
+const USUAL_MAX_TTL_MS: u64 = 60_000;
+
+struct Additions<'a> {
+    config: &'a Config,
+    running: &'a Running,
+    plan: &'a mut Plan,
+    /// The lines to append, each with its cost.
+    lines: Vec<(String, String)>,
+}
+
+pub(super) fn add(
+    config: &Config,
+    running: &Running,
+    options: &Options,
+    plan: &mut Plan,
+) -> Result<()> {
+    let mut additions = Additions {
+        config,
+        running,
+        plan,
+        lines: Vec::new(),
+    };
+    additions.module(options)?;
+    if running.is_replicated() {
+        additions.min_replicas();
+        additions.role_of_former_primary();
+    }
+    if running.is_in_cluster() {
+        let cost = "Keeps replicas in their shards. You replace a shard's lost replicas yourself.";
+        additions.setting("cluster-allow-replica-migration", "yes", "no", cost);
+    }
+    let cost = "Notices a dead client within 40 seconds, instead of 10 minutes.";
+    additions.setting("tcp-keepalive", "300", "20", cost);
+    additions.finish()
+}
+
+impl Additions<'_> {
+    fn module(&mut self, options: &Options) -> Result<()> {
+        let Self {
+            config, running, ..
+        } = *self;
+        let line = config
+            .all("loadmodule")
+            .find(|line| loads_module(line, "lock", Some(running)));
+        if config
+            .all("loadmodule")
+            .filter(|line| loads_module(line, "lock", Some(running)))
+            .count()
+            > 1
+        {
+            self.plan.refuse("The configuration loads the module twice, so the server would not start. Delete one of the loadmodule lines.");
+        }
+        let new_limit = self.new_max_ttl(line, options);
+        let cost = new_limit.map_or_else(
+            || "The server syncs every write, so it needs no limit on leases, and no pause after a restart.".to_owned(),
+            |ms| {
+                let time = humantime::format_duration(Duration::from_millis(ms));
+                format!("No lease can be longer than {time}. After a restart or crash, no lock is granted for a little longer than that.")
+            },
+        );
+        let path = match line.and_then(|line| line.values.first()) {
+            Some(word) => config.dir.join(word.path()),
+            None => path::absolute(&options.module)?,
+        };
+        let is_loaded_elsewhere = line.is_none() && self.is_on_hidden_command_line();
+        if !is_loaded_elsewhere {
+            prerequisites::check_module(&path, running, self.plan);
+        }
+        if line.is_none() && !is_loaded_elsewhere {
+            let argument = new_limit.map_or_else(String::new, |ms| format!(" max-ttl {ms}"));
+            self.lines.push((
+                format!(
+                    "loadmodule {}{argument}",
+                    quote(path.as_os_str().as_bytes())
+                ),
+                cost,
+            ));
+        } else if let Some(ms) = new_limit {
+            self.lines.push((format!("{MAX_TTL} {ms}"), cost));
+        }
+        Ok(())
+    }
+
+    /// Whether the running server may have the module from a command line that we cannot see. A second `loadmodule`
+    /// would then keep it from starting. The other source is `MODULE LOAD`, and only the module can tell which.
+    fn is_on_hidden_command_line(&mut self) -> bool {
+        let running = self.running;
+        if !running.info.has_module() || running.knows_command_line {
+            return false;
+        }
+        let notes = Server::new(running.node().clone()).call("LOCK.DOCTOR").ok();
+        let notes = notes.filter(|_| running.settings.has_recent_module());
+        let notes = notes.map(|reply| items(&reply).iter().filter_map(text).collect::<Vec<_>>());
+        let Some(notes) =
+            notes.filter(|notes| !notes.concat().contains("cannot read its command line"))
+        else {
+            self.plan.warn(
+                "The module is loaded, but no file has its loadmodule line. Unless the server's command line has \
+                 it, add that line yourself, or a restart forgets the module.",
+            );
+            return true;
+        };
+        let names = running.modules.iter().filter(|(name, _)| name == "lock");
+        names.filter_map(|(_, path)| path.file_name()).any(|file| {
+            let line = format!("the loadmodule line of {} ", file.display());
+            notes
+                .iter()
+                .any(|note| note.contains(&line) && note.contains("on the command line"))
+        })
+    }
+
+    /// The `max-ttl` to add, if the configuration has none and the server needs one.
+    fn new_max_ttl(&mut self, line: Option<&Directive>, options: &Options) -> Option<u64> {
+        let Self {
+            config, running, ..
+        } = *self;
+        let asked = options
+            .max_ttl
+            .and_then(|time| u64::try_from(time.as_millis()).ok());
+        let in_force = running.settings.number(MAX_TTL).filter(|ms| *ms > 0);
+        let is_needed = running.is_replicated() || !syncs_every_write(config);
+        // A `lock.max-ttl` line overrides the load argument.
+        let pairs = line.iter().flat_map(|line| line.values.windows(2));
+        let argument = pairs.filter(|pair| {
+            pair.first()
+                .is_some_and(|name| name.bytes.eq_ignore_ascii_case(b"max-ttl"))
+        });
+        let argument = argument.last().and_then(<[_]>::last);
+        let saved = config
+            .word(MAX_TTL)
+            .or(argument)
+            .map(|word| word.text().parse::<u64>().unwrap_or(0));
+        let kept = saved.or(in_force);
+        if let Some((asked, kept)) = asked.zip(kept).filter(|(asked, kept)| asked != kept) {
+            self.plan.warn(format!("The server keeps its max-ttl of {kept}. To have {asked}, change that value yourself."));
+        }
+        let wanted = kept
+            .or(asked)
+            .or_else(|| is_needed.then(|| self.of_peers(MAX_TTL).unwrap_or(USUAL_MAX_TTL_MS)))?;
+        if wanted == 0 && is_needed {
+            let place = config
+                .last(MAX_TTL)
+                .or(line)
+                .map(|line| config.place(line))
+                .unwrap_or_default();
+            self.plan.refuse(format!(
+                "max-ttl is 0 {place}, so a crash could give a lock two holders. Delete that value, or change it to \
+                 the longest lease that you need, in milliseconds."
+            ));
+        }
+        self.compare_with_peers(MAX_TTL, wanted);
+        if saved.is_none() && in_force.is_none() && running.info.has_module() {
+            self.plan.warn(
+                "The module is in use without a limit on leases. Longer ones will be refused. Those that are held at \
+                 the restart can outlast the quiet time, so shorten your clients' leases first.",
+            );
+        }
+        saved.is_none().then_some(wanted)
+    }
+
+    fn min_replicas(&mut self) {
+        let running = self.running;
+        let half = running.replicas.div_ceil(2) as u64;
+        let was_in_force = self.config.value_or(MIN_REPLICAS, "0") != "0"
+            || running.settings.number(MIN_REPLICAS) > Some(0);
+        let wanted = self.of_peers(MIN_REPLICAS).unwrap_or(0).max(half);
+        let cost = format!(
+            "A primary with fewer than {wanted} of its {} replicas refuses ALL writes, not only locks.",
+            running.replicas
+        );
+        let needed = self
+            .setting(MIN_REPLICAS, "0", &wanted.to_string(), &cost)
+            .parse()
+            .unwrap_or(0);
+        if needed < half {
+            self.plan.warn(format!(
+                "{MIN_REPLICAS} is {needed}, so in a network partition two primaries can grant the same lock. Raise \
+                 it to {half}."
+            ));
+        }
+        let is_counted = running
+            .peers
+            .iter()
+            .all(|peer| !peer.is_primary || peer.state.is_ok());
+        if is_counted && !was_in_force && needed > running.linked_replicas as u64 {
+            self.plan.postpone(format!(
+                "Only {} replicas are connected to the primary, so {MIN_REPLICAS} {needed} would stop all writes. \
+                 Connect the others first.",
+                running.linked_replicas
+            ));
+        }
+        if running.replicas == 1 {
+            self.plan.warn("There is only one replica. While either server is down or restarts, the other refuses all writes. Add a second replica.");
+        }
+        // With `min-replicas-to-write` in force, even the default lag is a limit that the operator relies on.
+        let lag = match running.settings.get(MAX_LAG) {
+            lag if was_in_force => lag.unwrap_or("10".to_owned()),
+            _ => self.of_peers(MAX_LAG).unwrap_or(2).to_string(),
+        };
+        let cost = format!("A replica that has been silent for {lag} seconds does not count.");
+        let lag = self
+            .setting(MAX_LAG, "10", &lag, &cost)
+            .parse()
+            .unwrap_or(0);
+        if lag == 0 {
+            self.plan.warn(format!(
+                "{MAX_LAG} is 0, which switches {MIN_REPLICAS} off. Set it to 2."
+            ));
+        }
+        self.compare_with_peers(MAX_LAG, lag);
+        super::replication::check_down_after(running, lag, self.plan);
+    }
+
+    /// The last server of a shard has just handed over, without `CONFIG REWRITE`. Sentinel does not rewrite its file
+    /// either, so it would come back as a second primary.
+    fn role_of_former_primary(&mut self) {
+        let Self {
+            config, running, ..
+        } = *self;
+        let mut peers = running.known_peers();
+        let has_handed_over = !running.info.has_module()
+            && peers.any(|(peer, info, _)| peer.is_primary && info.has_module());
+        if let Some(Address { host, port }) = running.info.primary()
+            && has_handed_over
+            && !running.is_in_cluster()
+            && config.last("replicaof").is_none()
+        {
+            let cost = "Keeps the server a replica, as it is now.".to_owned();
+            self.lines
+                .push((format!("replicaof {} {port}", quote(host.as_bytes())), cost));
+            self.plan.saves_role = true;
+        }
+    }
+
+    /// Adds a line for a setting whose default is `stock`, unless the operator has chosen a value. Returns the value
+    /// of the next start.
+    fn setting(&mut self, name: &str, stock: &str, wanted: &str, cost: &str) -> String {
+        let saved = self.config.value_or(name, stock).to_lowercase();
+        // A value from `CONFIG SET` is the operator's too, and the restart would undo it.
+        let in_force = self
+            .running
+            .settings
+            .get(name)
+            .filter(|value| value != stock);
+        let value = in_force.unwrap_or(wanted.to_owned());
+        if saved != stock || value == stock {
+            return saved;
+        }
+        if self
+            .config
+            .last(name)
+            .is_some_and(|line| line.origin == Origin::CommandLine)
+        {
+            self.plan.refuse(format!(
+                "The command line has {name} {stock}, and overrides the file. Delete it there."
+            ));
+        }
+        let cost = if value == wanted {
+            cost
+        } else {
+            "Keeps the value that the server has now."
+        };
+        self.lines.push((
+            format!("{name} {}", quote(value.as_bytes())),
+            cost.to_owned(),
+        ));
+        value
+    }
+
+    /// The values of a setting on the peers that are set up already.
+    fn on_peers(&self, name: &str) -> Vec<(String, u64)> {
+        let switch = if name == MAX_TTL {
+            MAX_TTL
+        } else {
+            MIN_REPLICAS
+        };
+        let peers = self
+            .running
+            .known_peers()
+            .filter(|(_, _, settings)| settings.number(switch) > Some(0));
+        peers
+            .filter_map(|(peer, _, settings)| Some((peer.node.to_string(), settings.number(name)?)))
+            .collect()
+    }
+
+    fn of_peers(&self, name: &str) -> Option<u64> {
+        self.on_peers(name)
+            .into_iter()
+            .map(|(_, value)| value)
+            .max()
+    }
+
+    fn compare_with_peers(&mut self, name: &str, own: u64) {
+        for (node, value) in self
+            .on_peers(name)
+            .into_iter()
+            .filter(|(_, value)| *value != own)
+        {
+            self.plan.warn(format!(
+                "{name} is {own} here and {value} on {node}, so a failover can give a lock two holders. Give all \
+                 servers the same value."
+            ));
+        }
+    }
+
+    fn finish(self) -> Result<()> {
+        let Self {
+            config,
+            running,
+            plan,
+            lines,
+        } = self;
+        let is_pending = !running.info.has_module()
+            || lines.is_empty()
+                && config.word(MAX_TTL).is_some()
+                && running.settings.number(MAX_TTL) == Some(0);
+        if is_pending || !lines.is_empty() {
+            plan.next_step = Some(running.instruction("Restart"));
+        }
+        if lines.is_empty() {
+            return Ok(());
+        }
+        let file = config
+            .files
+            .first()
+            .ok_or_else(|| Failure::failed(config.faults.concat()))?;
+        let explained = lines
+            .iter()
+            .flat_map(|(line, cost)| [format!("# {cost}"), line.clone()]);
+        plan.section(format!("Append to {}:", shown(&file.path)), explained);
+        let lines = lines.iter().map(|(line, _)| line.as_str());
+        plan.edits.push(Edit::change(
+            file,
+            append(&file.bytes, [HEADING].into_iter().chain(lines)),
+        ));
+        Ok(())
+    }
+}
+
+/// Whether the module can rely on the append-only file to restore every lock after a crash. It reads these settings
+/// with `CONFIG`.
+fn syncs_every_write(config: &Config) -> bool {
+    config.has("appendonly", "yes")
+        && config.has("appendfsync", "always")
+        && !config.has("no-appendfsync-on-rewrite", "yes")
+        && config.path_of("preload-file").is_none()
+        && !config.hides("CONFIG")
+}
+
+/// Appends lines with the line ending that the text already has.
+fn append<'l>(text: &[u8], lines: impl Iterator<Item = &'l str>) -> Vec<u8> {
+    let has_crlf = crate::config::lines(text)
+        .next()
+        .is_some_and(|line| line.ends_with(b"\r\n"));
+    let newline = if has_crlf { "\r\n" } else { "\n" };
+    let mut text = text.to_vec();
+    if !text.is_empty() && !text.ends_with(b"\n") {
+        text.extend(newline.bytes());
+    }
+    for line in lines {
+        text.extend(line.bytes().chain(newline.bytes()));
+    }
+    text
+}

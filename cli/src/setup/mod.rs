@@ -1,0 +1,108 @@
+//! `redis-lock setup` and `redis-lock remove`: add the module to the configuration of a server on this host, and take
+//! it out again.
+//!
+//! Both build a [`Plan`](plan::Plan), print it, and change files only with `--yes`. They never restart the server, send
+//! it no command that changes anything, and leave its persistence and eviction alone.
+
+mod additions;
+mod differences;
+mod edit;
+mod hook;
+mod instance;
+mod login;
+mod plan;
+mod prerequisites;
+mod remove;
+mod replication;
+mod restart;
+mod settings;
+mod sharing;
+
+use crate::failure::Result;
+use crate::{connect, duration};
+use clap::Args;
+use instance::Instance;
+use plan::Plan;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The arguments that `setup` and `remove` have in common.
+#[derive(Args)]
+pub(crate) struct Request {
+    /// The file that the server is started with. By default, that of the server at the given address, or else the
+    /// usual one
+    file: Option<PathBuf>,
+    /// Apply the plan, instead of only showing it
+    #[arg(long)]
+    yes: bool,
+    /// Go on although a check fails. The next restart can then lose data
+    #[arg(long)]
+    force: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    request: Request,
+    /// The longest lease, and so the pause after a restart. By default that of the server's primary or replicas, or 60s
+    #[arg(long, value_name = "DURATION", value_parser = max_ttl)]
+    max_ttl: Option<Duration>,
+    /// The path of the module
+    #[arg(
+        long,
+        value_name = "FILE",
+        default_value = "/usr/lib/redis/modules/libredis_lock.so"
+    )]
+    module: PathBuf,
+    /// Instead, install the systemd drop-in that hands over before the server stops
+    #[arg(long, conflicts_with_all = ["max_ttl", "module"])]
+    stop_hook: bool,
+}
+
+fn max_ttl(text: &str) -> std::result::Result<Duration, String> {
+    let time = duration::with_unit(text)?;
+    if time.as_millis() == 0 {
+        return Err(
+            "must be at least 1ms: without a limit, a crash can give a lock two holders".to_owned(),
+        );
+    }
+    Ok(time)
+}
+
+pub(crate) fn run(connection: &connect::Options, options: &Options) -> Result<u8> {
+    let request = &options.request;
+    let Instance { config, running } = Instance::find(connection, request.file.as_deref())?;
+    let mut running =
+        running.map_err(|failure| failure.context("the checks need the running server"))?;
+    let mut plan = Plan::about(&config, Some(&running));
+    if options.stop_hook {
+        return hook::install(&config, &running, plan, request);
+    }
+    additions::add(&config, &running, options, &mut plan)?;
+    prerequisites::check(&config, &running, &mut plan);
+    replication::check(&config, &running, &mut plan);
+    restart::check(&config, &mut running, &mut plan);
+    sharing::check(&config, Some(&running), &mut plan);
+    replication::name_remaining_problems(&running, &mut plan);
+    plan.carry_out(request, || Ok(()))
+}
+
+pub(crate) fn remove(connection: &connect::Options, request: &Request) -> Result<u8> {
+    let Instance { config, running } = Instance::find(connection, request.file.as_deref())?;
+    let mut running = running.ok();
+    let mut plan = Plan::about(&config, running.as_ref());
+    let has_hook = hook::uninstall(&config, running.as_ref(), &mut plan);
+    remove::delete_lines(&config, running.as_ref(), &mut plan);
+    match &mut running {
+        Some(running) => restart::check(&config, running, &mut plan),
+        None => restart::check_stopped(&config, &mut plan),
+    }
+    sharing::check(&config, running.as_ref(), &mut plan);
+    plan.carry_out(request, || {
+        if has_hook {
+            crate::host::unit::reload()
+        } else {
+            Ok(())
+        }
+    })
+}

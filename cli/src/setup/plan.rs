@@ -1,0 +1,133 @@
+//! What `setup` or `remove` would change, and what stands in its way.
+
+use super::Request;
+use super::edit::{self, Edit};
+use super::instance::Running;
+use crate::config::Config;
+use crate::failure::{Failure, Result, status};
+use crate::output::print;
+use crate::text::{printable, shown};
+
+#[derive(Default)]
+pub(super) struct Plan {
+    /// The description of the edits, line by line.
+    lines: Vec<String>,
+    pub(super) edits: Vec<Edit>,
+    /// Whether the edits put the server's present role into its file.
+    pub(super) saves_role: bool,
+    warnings: Vec<String>,
+    /// Faults that make the advised restart unsafe.
+    refusals: Vec<String>,
+    /// Steps that must come before the edits. Nothing is wrong yet, so these stop only `--yes`.
+    earlier_steps: Vec<String>,
+    /// What the operator has to do once the edits are made.
+    pub(super) next_step: Option<String>,
+}
+
+impl Plan {
+    pub(super) fn about(config: &Config, running: Option<&Running>) -> Self {
+        let mut plan = Self::default();
+        let file = shown(&config.path);
+        plan.describe(match running {
+            Some(running) => format!("{} runs with {file}.", running.node()),
+            None => format!("The server of {file} is not running."),
+        });
+        for fault in &config.faults {
+            plan.refuse(format!(
+                "The configuration cannot be read as a whole: {fault}."
+            ));
+        }
+        plan
+    }
+
+    pub(super) fn describe(&mut self, line: impl Into<String>) {
+        self.lines.push(line.into());
+    }
+
+    /// Describes an edit by a heading and indented lines.
+    pub(super) fn section(&mut self, heading: String, lines: impl IntoIterator<Item = String>) {
+        self.lines.extend([String::new(), heading]);
+        self.lines.extend(
+            lines
+                .into_iter()
+                .map(|line| format!("    {line}").trim_end().to_owned()),
+        );
+    }
+
+    pub(super) fn warn(&mut self, text: impl Into<String>) {
+        let text = text.into();
+        if !self.warnings.contains(&text) {
+            self.warnings.push(text);
+        }
+    }
+
+    /// Warns that a check could not be made.
+    pub(super) fn skip(&mut self, what: &str, cause: impl std::fmt::Display) {
+        self.warn(format!("Cannot check {what}: {cause}"));
+    }
+
+    pub(super) fn refuse(&mut self, text: impl Into<String>) {
+        self.refusals.push(text.into());
+    }
+
+    pub(super) fn has_refused(&self, text: &str) -> bool {
+        self.refusals.iter().any(|refusal| refusal == text)
+    }
+
+    pub(super) fn postpone(&mut self, earlier_step: impl Into<String>) {
+        self.earlier_steps.push(earlier_step.into());
+    }
+
+    /// Prints the plan, and applies it if the request says so. `confirm` runs after the edits, and they are undone if
+    /// it fails.
+    pub(super) fn carry_out(
+        self,
+        request: &Request,
+        confirm: impl FnOnce() -> Result<()>,
+    ) -> Result<u8> {
+        self.show()?;
+        let is_stopped = !self.refusals.is_empty() || request.yes && !self.earlier_steps.is_empty();
+        if is_stopped && !request.force {
+            return Err(Failure::failed(if self.refusals.is_empty() {
+                "nothing was changed: another step comes first"
+            } else {
+                "nothing was changed. Fix each problem before any restart. If you know that one does not apply, add --force"
+            }));
+        }
+        let next = self.next_step.iter().map(|step| printable(step));
+        if self.edits.is_empty() {
+            print(["Nothing to change.".to_owned()].into_iter().chain(next))?;
+        } else if request.yes {
+            let backups = edit::apply(&self.edits, confirm)?;
+            let backups = backups
+                .iter()
+                .map(|path| format!("Backup: {}", shown(path)));
+            print(
+                backups
+                    .chain(["The plan is applied.".to_owned()])
+                    .chain(next),
+            )?;
+        } else {
+            let next = next.map(|step| format!("After that: {step}"));
+            print(
+                ["Nothing was changed. To apply the plan, add --yes.".to_owned()]
+                    .into_iter()
+                    .chain(next),
+            )?;
+        }
+        Ok(status::OK)
+    }
+
+    fn show(&self) -> Result<()> {
+        let mut lines = self.lines.clone();
+        lines.push(String::new());
+        for (label, findings) in [
+            ("WARNING", &self.warnings),
+            ("NOT YET", &self.earlier_steps),
+            ("PROBLEM", &self.refusals),
+        ] {
+            lines.extend(findings.iter().map(|text| format!("{label}: {text}")));
+        }
+        Ok(print(lines.iter().map(|line| printable(line)))?)
+    }
+}

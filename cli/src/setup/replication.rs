@@ -1,0 +1,251 @@
+//! Checks the set-up of a server that is or has a replica. The steps promote a replica and demote the primary, so
+//! each must be fit for the other's role.
+
+use super::differences::undeclared_modules;
+use super::instance::{Peer, Running};
+use super::plan::Plan;
+use super::settings::{MAX_LAG, MAX_TTL, MIN_REPLICAS, Settings};
+use crate::config::{Config, Origin};
+use crate::deployment::discovery::Supervisor;
+use crate::doctor;
+use crate::text::shown;
+
+/// How much of its data a server keeps through a crash, from least to most.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Persistence {
+    Nothing,
+    Snapshots,
+    AppendOnlyFile,
+    EveryWrite,
+}
+
+impl Persistence {
+    fn of(settings: &Settings) -> Option<Self> {
+        Some(match settings.get("appendonly")?.as_str() {
+            "yes" if settings.get("appendfsync")? == "always" => Self::EveryWrite,
+            "yes" => Self::AppendOnlyFile,
+            _ if settings.get("save")?.is_empty() => Self::Nothing,
+            _ => Self::Snapshots,
+        })
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Nothing => "no persistence",
+            Self::Snapshots => "snapshots",
+            Self::AppendOnlyFile => "the append-only file",
+            Self::EveryWrite => "the append-only file with appendfsync always",
+        }
+    }
+}
+
+pub(super) fn check(config: &Config, running: &Running, plan: &mut Plan) {
+    if let Supervisor::Unknown {
+        failure,
+        is_watched: false,
+    } = &running.supervisor
+    {
+        plan.skip("whether Sentinels watch the server", failure);
+    }
+    check_main_file(config, running, plan);
+    if !running.is_replicated() {
+        return;
+    }
+    for Peer {
+        node,
+        is_primary,
+        state,
+    } in &running.peers
+    {
+        match state.as_ref().map(|(_, settings)| settings.failure()) {
+            Err(failure) if *is_primary => plan.skip("the primary, or count its replicas", failure),
+            Err(failure) | Ok(Some(failure)) => {
+                plan.skip(&format!("the settings of {node}"), failure)
+            }
+            Ok(None) => {}
+        }
+    }
+    check_order(running, plan);
+    check_persistence(running, plan);
+    if running.info.is_primary() {
+        check_replication_login(config, running, plan);
+    }
+    let timeout = "cluster-node-timeout";
+    for (peer, _, settings) in running.known_peers().filter(|_| running.is_in_cluster()) {
+        if settings
+            .get(timeout)
+            .zip(running.settings.get(timeout))
+            .is_some_and(|(one, other)| one != other)
+        {
+            plan.warn(format!("{timeout} differs on {}, so a quiet time can end too early. Give all nodes the same value.", peer.node));
+        }
+    }
+}
+
+/// `CONFIG REWRITE` copies users and modules into the main file, and a server that finds one twice does not start.
+fn check_main_file(config: &Config, running: &Running, plan: &mut Plan) {
+    let lines = config.directives().iter().filter(|line| {
+        ["user", "loadmodule", "replicaof"].contains(&line.name.as_str())
+            && matches!(line.origin, Origin::IncludedFile | Origin::CommandLine)
+    });
+    let mut facts: Vec<String> = lines
+        .map(|line| format!("{} is set {}", line.name, config.place(line)))
+        .collect();
+    if !running.knows_command_line {
+        let modules = undeclared_modules(config, running).into_iter();
+        facts.extend(
+            modules.map(|name| format!("The module {name} may be loaded on the command line")),
+        );
+    }
+    facts.dedup();
+    for fact in facts {
+        let remedy = format!("Move that into {}.", shown(&config.path));
+        if running.is_watched() {
+            plan.refuse(format!("{fact}. Sentinel rewrites only the main file, and the server then fails to start, or starts in its old role. {remedy}"));
+        } else if running.is_replicated() && !running.is_in_cluster() {
+            plan.warn(format!(
+                "{fact}, so redis-lock failover cannot save the roles with CONFIG REWRITE. {remedy}"
+            ));
+        }
+    }
+}
+
+fn check_order(running: &Running, plan: &mut Plan) {
+    if plan.next_step.is_none() {
+        return;
+    }
+    if running.info.is_primary() && !running.info.has_module() {
+        return plan.postpone(
+            "This is a primary with replicas. Set up and restart each replica, run redis-lock failover --no-rewrite \
+             --accept-quiet-time, and then set up this server.",
+        );
+    }
+    if running.info.is_primary() {
+        plan.warn(
+            "Restarting a primary costs a quiet time, and under Sentinel a failover undoes the new lines. Set up the \
+             replicas first, run redis-lock failover, and then set up this server.",
+        );
+    }
+    for (peer, info, _) in running.known_peers() {
+        if !info.is_primary() && !info.is_linked() {
+            plan.postpone(format!(
+                "The replica {} is not in sync yet. Restart no other server until it is.",
+                peer.node
+            ));
+        }
+    }
+}
+
+fn check_persistence(running: &Running, plan: &mut Plan) {
+    let own = Persistence::of(&running.settings);
+    let mut levels = vec![(running.node().to_string(), own, running.info.is_primary())];
+    for (peer, info, settings) in running.known_peers() {
+        let theirs = Persistence::of(settings);
+        levels.push((peer.node.to_string(), theirs, peer.is_primary));
+        // Sentinel never promotes a replica with the priority 0, and neither does `redis-lock failover` by itself.
+        let may_be_promoted =
+            peer.is_primary && !info.has_module() && running.info.field("slave_priority") != "0";
+        if let Some((own, theirs)) = own
+            .zip(theirs)
+            .filter(|(own, theirs)| may_be_promoted && own < theirs)
+        {
+            plan.refuse(format!(
+                "The set-up promotes a replica, but this one has {}, while its primary has {}. Give it the same first. \
+                 The manual's append-only.md has the steps for the file.",
+                own.name(),
+                theirs.name()
+            ));
+        }
+    }
+    // The files of a server whose `CONFIG` is hidden are unknown, but our own `INFO` still shows it.
+    if let Some(first) = levels
+        .first_mut()
+        .filter(|_| running.info.field("aof_enabled") == "0")
+    {
+        first.1 = Some(Persistence::Snapshots);
+    }
+    levels.retain(|(_, level, _)| level.is_some_and(|level| level < Persistence::AppendOnlyFile));
+    if !levels.is_empty() {
+        let includes_primary = levels.iter().any(|(_, _, is_primary)| *is_primary);
+        let names: Vec<&str> = levels.iter().map(|(name, _, _)| name.as_str()).collect();
+        let loss = doctor::loss_with_replicas(&names.join(", "), includes_primary);
+        plan.warn(format!(
+            "{loss} No lock gets a second holder. See the manual's append-only.md."
+        ));
+    }
+}
+
+/// Checks that the primary could follow one of its replicas.
+fn check_replication_login(config: &Config, running: &Running, plan: &mut Plan) {
+    for (name, unset) in [
+        ("masterauth", ""),
+        ("masteruser", ""),
+        ("tls-replication", "no"),
+    ] {
+        let own = running
+            .settings
+            .get(name)
+            .unwrap_or_else(|| config.value_or(name, unset));
+        let mut replicas = running.known_peers();
+        if own == unset
+            && replicas
+                .any(|(_, _, settings)| settings.get(name).is_some_and(|value| value != unset))
+        {
+            plan.refuse(format!(
+                "The replicas have {name}, and this primary lacks it, so it could not become a replica. Give it the \
+                 same value with CONFIG SET {name}, and append that line to {}.",
+                shown(&config.path)
+            ));
+        }
+    }
+}
+
+/// Warns if a Sentinel could replace an isolated primary that still grants locks. With a lag of 2 seconds or less,
+/// the doctor's own check covers that.
+pub(super) fn check_down_after(running: &Running, lag_s: u64, plan: &mut Plan) {
+    let needed_ms = doctor::needed_down_after_ms(lag_s);
+    match &running.supervisor {
+        Supervisor::Sentinels(watch)
+            if lag_s > 2 && watch.views().any(|view| view.down_after_ms() < needed_ms) =>
+        {
+            plan.warn(format!(
+                "With {MAX_LAG} {lag_s}, Sentinel would replace an unreachable primary before it has stopped granting \
+                 locks. Lower that setting to 2."
+            ));
+        }
+        Supervisor::Unknown {
+            failure,
+            is_watched: true,
+        } => {
+            plan.skip(
+                &format!("that each Sentinel's down-after-milliseconds is at least {needed_ms}"),
+                failure,
+            );
+        }
+        _ => {}
+    }
+}
+
+/// Repeats the doctor's problems that the set-up does not solve, such as those of Sentinels and clocks.
+pub(super) fn name_remaining_problems(running: &Running, plan: &mut Plan) {
+    // The plan has its own findings on these, and the doctor sees their values from before the restart.
+    let covered = [
+        MAX_TTL,
+        MIN_REPLICAS,
+        MAX_LAG,
+        "cluster-allow-replica-migration",
+        "maxmemory-policy",
+        "tcp-keepalive",
+    ];
+    match doctor::problems(&running.target) {
+        Err(failure) => plan.skip("the rest of the deployment", failure),
+        Ok(problems) => {
+            for (node, problem) in problems {
+                if !plan.has_refused(&problem) && !covered.iter().any(|name| problem.contains(name))
+                {
+                    plan.warn(format!("{node}: {problem}"));
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Checks that a server would come back from a restart with its data.
+
+use super::differences;
+use super::instance::Running;
+use super::plan::Plan;
+use crate::config::Config;
+use crate::deployment::Info;
+use crate::doctor;
+use crate::reply::info_lines;
+use crate::text::shown;
+
+pub(super) const NEEDS_ROOT: &str =
+    "run this command as root on the server's host, or as its user in its container.";
+
+pub(super) fn check(config: &Config, running: &mut Running, plan: &mut Plan) {
+    check_persistence(config, running, plan);
+    differences::check(config, running, plan);
+    if running.info.field("aof_enabled") == "1" {
+        let (problems, warnings) =
+            doctor::check_append_only_file(&mut running.server, &running.info);
+        problems
+            .into_iter()
+            .for_each(|problem| plan.refuse(problem));
+        warnings.into_iter().for_each(|warning| plan.warn(warning));
+    }
+}
+
+/// Checks what the files of a stopped server show.
+pub(super) fn check_stopped(config: &Config, plan: &mut Plan) {
+    plan.skip(
+        "whether the server starts as it was running",
+        "the plan shows that only before the server is stopped.",
+    );
+    if config.has("appendonly", "yes")
+        && config.append_only_file().is_none()
+        && config.snapshot().is_file()
+    {
+        plan.refuse(format!(
+            "The configuration has appendonly yes, but there is no append-only file, so the server would start empty \
+             beside {}. Change that line to appendonly no.",
+            shown(&config.snapshot())
+        ));
+    }
+}
+
+fn check_persistence(config: &Config, running: &Running, plan: &mut Plan) {
+    let Running { info, settings, .. } = running;
+    let has_file = info.field("aof_enabled") == "1";
+    let at_stop = settings
+        .get("shutdown-on-sigterm")
+        .unwrap_or_else(|| config.value_or("shutdown-on-sigterm", ""));
+    let says = |word: &str| {
+        at_stop
+            .split(' ')
+            .any(|flag| flag.eq_ignore_ascii_case(word))
+    };
+    let has_snapshots = settings
+        .get("save")
+        .map_or(config.has_snapshots(), |points| !points.is_empty());
+    let saves_at_stop = says("save") || has_snapshots && !says("nosave");
+    // A replica that is in sync gets its data back from its primary.
+    if !has_file && !saves_at_stop && has_data(info) && !info.is_linked() {
+        // Do not advise a single snapshot. It would be loaded again at every later start, with keys long deleted.
+        plan.refuse(if says("nosave") {
+            "The server has shutdown-on-sigterm nosave, so a restart loses all writes since its last snapshot. Send \
+             CONFIG SET shutdown-on-sigterm default, and change that line in the file."
+        } else {
+            "The server has data, but neither snapshots nor an append-only file, so a restart loses that data. To \
+             keep it, send CONFIG SET save \"3600 1\", and append save 3600 1 to the file."
+        });
+    }
+    for (field, what) in [
+        ("rdb_last_bgsave_status", "snapshot"),
+        ("aof_last_write_status", "write to its append-only file"),
+    ] {
+        if info.field(field) == "err" {
+            plan.refuse(format!(
+                "The server's last {what} failed, so a restart can lose data. Its log has the cause. Fix that, until \
+                 INFO shows {field}:ok."
+            ));
+        }
+    }
+    let is_set = |field| !["", "0"].contains(&info.field(field));
+    let is_unfinished = is_set("aof_rewrite_in_progress")
+        || is_set("aof_rewrite_scheduled")
+        || info.field("aof_last_bgrewrite_status") == "err";
+    if has_file && is_unfinished && !is_set("aof_base_size") {
+        plan.refuse("The server's first append-only file is not complete, so a restart would lose data. Wait, and see its log if that lasts.");
+    }
+    if is_set("loading") {
+        plan.refuse("The server is still loading its data. Wait until it has finished.");
+    }
+}
+
+fn has_data(info: &Info) -> bool {
+    let has_keys = info_lines(&info.0)
+        .any(|(name, counts)| name.starts_with("db") && counts.starts_with("keys="));
+    has_keys || !["", "0"].contains(&info.field("number_of_functions"))
+}

@@ -1,0 +1,142 @@
+//! Looks for other servers on this host that read the files which a plan changes, or that have the same data files.
+//!
+//! No command shows that, and a server overwrites its command line. So this reads the configuration files in the
+//! places where other servers keep them.
+
+use super::instance::Running;
+use super::plan::Plan;
+use super::restart::NEEDS_ROOT;
+use crate::config::{self, Config};
+use crate::host::{Process, Unit, is_same_file};
+use crate::text::shown;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+const DATA: &str = "whether another server has the same data files";
+
+/// The settings that tell two servers apart, with their defaults. Files that agree in all of them are copies.
+const ADDRESS: [(&str, &str); 4] = [
+    ("port", "6379"),
+    ("tls-port", "0"),
+    ("bind", "*"),
+    ("unixsocket", ""),
+];
+
+pub(super) fn check(config: &Config, running: Option<&Running>, plan: &mut Plan) {
+    let process = running.and_then(|running| running.process.as_ref());
+    if running.is_some() && process.is_none() {
+        plan.skip(DATA, NEEDS_ROOT);
+    }
+    let neighbours = process.map(Process::neighbours).unwrap_or_default();
+    let mut explained = 0;
+    for other in other_configs(config, process, plan) {
+        let name = shown(&other.path);
+        let is_read = |path: &Path| {
+            other
+                .files
+                .iter()
+                .any(|file| is_same_file(&file.path, path))
+        };
+        let changed = plan.edits.iter().map(|edit| edit.path.clone());
+        if let Some(path) = changed.into_iter().find(|path| is_read(path)) {
+            plan.refuse(format!(
+                "{name} also reads {}, so its server would get the change too. Give each server its own file, and \
+                 move the lines that they share into one that both include.",
+                shown(&path)
+            ));
+        }
+        let is_copy = ADDRESS
+            .iter()
+            .all(|(name, default)| config.value_or(name, default) == other.value_or(name, default));
+        if is_copy || !is_same_file(&other.dir, &config.dir) {
+            continue;
+        }
+        explained += 1;
+        if let Some(file) = shared_data(config, &other) {
+            let text = format!(
+                "The server of {name} also uses {}, so each can start with the other's data. See \"A shared folder\" \
+                 in the manual's operations.md.",
+                shown(&file)
+            );
+            // Without a second process, the other file may be one that nobody uses.
+            if neighbours.is_empty() {
+                plan.warn(text)
+            } else {
+                plan.refuse(text)
+            }
+        }
+    }
+    if let Some(Process { id }) = neighbours.get(explained) {
+        let cause = format!(
+            "process {id} also works in {}. It needs another dbfilename.",
+            shown(&config.dir)
+        );
+        plan.skip(DATA, cause);
+    }
+}
+
+/// A data file that both configurations name, given that they have the same `dir`.
+fn shared_data(one: &Config, other: &Config) -> Option<PathBuf> {
+    let name =
+        |config: &Config, path: PathBuf| path.strip_prefix(&config.dir).map(Path::to_owned).ok();
+    let have_files = one.has("appendonly", "yes") && other.has("appendonly", "yes");
+    let kinds: [(fn(&Config) -> PathBuf, bool); 2] =
+        [(Config::snapshot, true), (Config::manifest, have_files)];
+    let mut used = kinds.into_iter().filter(|(_, is_used)| *is_used);
+    used.find(|(path, _)| name(one, path(one)) == name(other, path(other)))
+        .map(|(path, _)| path(one))
+}
+
+/// Reads the files beside `own`, those of the same name in the neighbouring folders, and those of running servers.
+fn other_configs(own: &Config, process: Option<&Process>, plan: &mut Plan) -> Vec<Config> {
+    let mut found: Vec<Config> = Vec::new();
+    let mut paths = Vec::new();
+    for other in process.map(Process::other_servers).unwrap_or_default() {
+        let arguments =
+            Unit::of(&other, None).map_or_else(|| other.arguments(), |unit| unit.arguments());
+        let mut files = arguments.iter().skip(1).map(Path::new);
+        let file = files.find(|word| word.extension().is_some_and(|kind| kind == "conf"));
+        // In another container, the same path is another file.
+        match file.filter(|file| file.is_absolute() && is_same_file(&other.view(file), file)) {
+            Some(file) if is_same_file(file, &own.path) && !plan.edits.is_empty() => plan.refuse(format!(
+                "Another server (process {}) is started with {}, and would get the change too. Give each server its \
+                 own file.",
+                other.id,
+                shown(file)
+            )),
+            Some(file) => found.push(Config::read_guessing(file, other.dir().as_deref(), &arguments)),
+            None => paths.extend(other.dir().iter().flat_map(|dir| config::matching(dir, "*.conf"))),
+        }
+    }
+    for file in [Ok(own.path.clone()), fs::canonicalize(&own.path)]
+        .into_iter()
+        .flatten()
+    {
+        let (Some(folder), Some(name)) = (file.parent(), file.file_name()) else {
+            continue;
+        };
+        paths.extend(config::matching(folder, "*.conf"));
+        let namesakes = format!("*/{}", glob::Pattern::escape(&name.to_string_lossy()));
+        paths.extend(
+            folder
+                .parent()
+                .into_iter()
+                .flat_map(|above| config::matching(above, &namesakes)),
+        );
+    }
+    for path in paths {
+        let mut known = found
+            .iter()
+            .map(|config| &config.path)
+            .chain(own.files.iter().map(|file| &file.path));
+        if !known.any(|known| is_same_file(known, &path)) {
+            found.push(Config::read_guessing(&path, None, &[]));
+        }
+    }
+    // Leave out Sentinels, and files of other kinds, such as a cluster's nodes.conf.
+    let marks = ["port", "tls-port", "unixsocket", "dir", "include"];
+    found.retain(|config| {
+        config.last("sentinel").is_none() && marks.iter().any(|name| config.last(name).is_some())
+    });
+    found
+}
