@@ -9,20 +9,33 @@ from testkit import guide
 from testkit.access import documented_rules
 
 UNIT = "redis-server"
+OWN_STOP = "[Service]\nExecStop=+/bin/sh -c 'kill $MAINPID; touch /run/own-stop'\n"
 
 
 def enable(everybody):
-    rules = shlex.join([f">{JOB_PASSWORD}", *documented_rules("maintainer")])
+    """The unit has an ExecStop of its own that shuts the server down, as some Puppet units do."""
+    line = " ".join(["user maintainer on >PASSWORD", *documented_rules("maintainer")])
     login = f"export REDIS_LOCK_USER=maintainer REDIS_LOCK_AUTH={shlex.quote(JOB_PASSWORD)}\n"
+    as_maintainer = guide.block("setup.md", "--preserve-env")
     for reader in everybody:
         assert reader.host.unit(UNIT, "ExecStop") == "", "the package has enabled the hook"
-        reader.call(f"ACL SETUSER maintainer on {rules}")
-        reader.call("CONFIG REWRITE")
+        reader.create_user(line)
+        folder = f"/etc/systemd/system/{UNIT}.service.d"
+        reader.host.shell(f"sudo mkdir -p {folder}; sudo tee {folder}/override.conf", OWN_STOP)
+        reader.host.shell("sudo systemctl daemon-reload")
+
+    first = everybody[0]
+    first.call("ACL SETUSER maintainer '-config|get'")
+    assert "the hook would not work" in first.fails(login + as_maintainer)
+    assert first.host.shell(f"sudo find /etc/redis-lock {folder} -type f") == f"{folder}/override.conf"
+    first.call("ACL SETUSER maintainer '+config|get'")
+    assert "can take over" in first.follow("setup.md", "sudo redis-lock setup --stop-hook")
+
     for reader in everybody:
-        reader.type(login + guide.block("setup.md", "before-stop.conf"))
-        if reader.has_tls:
-            reader.follow("setup.md", "/etc/redis-lock/")
-        assert "can take over" in reader.follow("setup.md", "systemd-run")
+        output = reader.type(login + as_maintainer)
+        assert "can take over" in output, output
+        assert JOB_PASSWORD[:6] not in output, output
+        assert "Nothing to change" in reader.type(login + as_maintainer)
         assert reader.host.shell("find /etc/redis-lock* -type f -readable") == ""
         assert "AUTH" not in reader.host.shell(f"systemctl show {UNIT}")
 
@@ -38,6 +51,7 @@ def restart_and_reboot(everybody):
     def restart(reader):
         reader.host.shell(f"sudo systemctl restart {UNIT}")
         reader.wait_for("role", "slave")
+        reader.host.shell("sudo rm /run/own-stop")
         check()
 
     worker = everybody[0]
@@ -65,7 +79,7 @@ def restart_and_reboot(everybody):
 
 def break_command(reader):
     """A command that fails or is missing prevents neither the stop nor the start."""
-    for file in ("/etc/redis-lock.env", "/usr/bin/redis-lock"):
+    for file in (f"/etc/redis-lock/{UNIT}.env", "/usr/bin/redis-lock"):
         reader.wait_for("aof_rewrite_in_progress", "0")
         before = reader.info("run_id")
         reader.host.shell(f"sudo mv {file} {file}.away; sudo systemctl stop {UNIT}")

@@ -1,14 +1,17 @@
 """A deployment from its first installation to the removal, by the guide."""
 
 import contextlib
+import json
 import re
+import shlex
 import tempfile
 from pathlib import Path
 
 import hook
 import jobs
 from machine import ADDRESSES, hosts
-from reader import JOB_PASSWORD, QUOTED, Reader, primary_of
+from reader import CONFIGURATION, PASSWORD, QUOTED, Reader, primary_of
+from writes import counting
 
 from testkit import guide, wait_until
 
@@ -56,28 +59,41 @@ def await_doctor(reader):
     with contextlib.suppress(TimeoutError):
         healthy = "redis-lock doctor >/dev/null && echo yes || true"
         wait_until("the doctor is content", lambda: reader.type(healthy), interval=2)
-    reader.follow("setup.md", "redis-lock doctor\n")
+    reader.follow("setup.md", "redis-lock doctor")
 
 
 def finish_set_up(everybody):
     for reader in everybody:
-        reader.follow("setup.md", "noeviction")
-        if len(everybody) > 1:
-            reader.follow("setup.md", "lock.max-ttl")
-        reader.follow("setup.md", "ACL SETUSER", typed=JOB_PASSWORD)
+        reader.create_user(guide.block("setup.md", "user jobs"))
+        assert reader.info("aof_enabled") == "0"
+    # No client has locked yet.
+    primary_of(everybody).call("LOCK.QUIET END")
     await_doctor(everybody[0])
-    for reader in everybody:
-        assert reader.follow("setup.md", "CONFIG REWRITE").endswith("OK")
+
+
+def switch_file_on(reader):
+    page = "append-only.md"
+    run_id = re.search(r"run_id:(\w+)", reader.follow(page, "INFO server"))[1]
+    check = guide.block(page, "--before-aof").replace("RUN_ID", run_id)
+    if reader.has_tls:
+        check = check.replace("_AUTH", "_AUTH,REDIS_LOCK_CACERT,REDIS_LOCK_CERT,REDIS_LOCK_CERT_KEY")
+    reader.type(check)
+    reader.follow(page, "CONFIG SET")
+    for field, value in re.findall(r"`(aof_\w+):(\w+)`", guide.text(page)):
+        reader.wait_for(field, value)
+    reader.add_lines(guide.block(page, "appendonly yes", language="conf"))
 
 
 def crash(everybody):
     """systemd has the primary back at once, and the replicas copy what it has loaded."""
     primary = primary_of(everybody)
+    has_file = primary.info("aof_enabled") == "1"
     assert primary.call("LOCK.ACQUIRE order:17 alice 60000").isdigit()
     primary.call("SET order paid")
     for reader in everybody:
         wait_until("the write arrives", lambda reader=reader: reader.call("GET order"), interval=1)
-    primary.wait_for("aof_buffer_length", "0")
+    if has_file:
+        primary.wait_for("aof_buffer_length", "0")
     primary.host.shell("sudo systemctl kill --signal KILL redis-server")
     restarts = ("redis-server", "NRestarts")
     wait_until("the restart", lambda: primary.host.unit(*restarts) == "1", interval=0.5)
@@ -91,25 +107,56 @@ def crash(everybody):
                 interval=0.5,
             )
             reader.wait_for("master_link_status", "up")
-        assert reader.call("EXISTS data order order:17") == "3", "the crash has erased writes"
+        assert reader.call("GET data") == "kept"
+        if has_file:
+            assert reader.call("EXISTS order order:17") == "2", "the crash has erased writes"
+    assert not primary.type("redis-cli LOCK.ACQUIRE order:17 bob 60000").isdigit()
 
 
 def remove(everybody):
-    for reader in everybody:
-        reader.follow("install.md", "daemon-reload")
-        assert reader.host.unit("redis-server", "ExecStop") == ""
-    # The replicas come first, since each restart of the primary makes them copy its data.
-    for reader in sorted(everybody, key=lambda reader: reader.info("role") == "master"):
+    old = primary_of(everybody)
+    for reader in sorted(everybody, key=lambda reader: reader is old):
         reader.wait_for("aof_rewrite_in_progress", "0")
-        reader.follow("install.md", "sed -i")
-        reader.host.shell("sudo apt-get purge redis-lock")
+        reader.follow("install.md", "redis-lock remove\n")
+        if reader is old and len(everybody) > 1:
+            await_sentinels(everybody)
+            reader.follow("install.md", "--without-module")
+        reader.follow("install.md", "remove --yes")
+        if len(everybody) > 1:
+            reader.wait_for("master_link_status", "up")
+        assert "redis-lock" not in reader.host.unit("redis-server", "ExecStop")
+        assert reader.host.shell("sudo find /etc -path '/etc/redis-lock*' -type f ! -name '*.bak'") == ""
         assert reader.call("MODULE LIST") == ""
         assert reader.call("GET data") == "kept"
         assert reader.call("ACL DRYRUN jobs PING") == "OK"
+    for reader in everybody:
+        reader.host.shell("sudo apt-get purge redis-lock")
+
+
+def refusals_under_systemd(reader):
+    """What only the unit, or the server's own user, shows."""
+    module = "/usr/lib/redis/modules/libredis_lock.so"
+    for copy, mode in (("/opt/libredis_lock.so", 755), ("/usr/lib/libredis_lock.so", 700)):
+        reader.host.shell(f"sudo install -m {mode} {module} {copy}")
+        assert "may not read" in reader.fails(f"sudo redis-lock setup --module {copy}")
+
+    # A second server has the same file, and its own settings on the command line.
+    options = "--port 6380 --tls-port 0 --dir /tmp --pidfile '' --logfile '' --daemonize no"
+    reader.host.shell(f"sudo systemd-run --unit second redis-server {CONFIGURATION} {options}")
+    wait_until("it runs", lambda: reader.host.unit("second", "MainPID") != "0", interval=0.5)
+    assert "is started with" in reader.fails("sudo redis-lock setup --yes")
+    reader.host.shell("sudo systemctl stop second")
+
+    # The plan needs no write access.
+    reader.host.shell(f"sudo chmod o+x /etc/redis; sudo chmod o+r {CONFIGURATION}")
+    if not reader.has_tls:
+        assert "max-ttl 60000" in reader.host.shell("redis-lock setup")
+        assert "as root" in reader.fails("redis-lock setup --yes", status=71)
+    reader.host.shell(f"sudo chmod o= /etc/redis {CONFIGURATION}")
 
 
 def one_server(options, has_tls):
-    """With TLS, the users are in an ACL file."""
+    """With TLS, the users are in an ACL file, and the operator chooses the append-only file."""
     with readers(options, 1, has_tls) as everybody:
         (reader,) = everybody
         start_server(reader)
@@ -119,24 +166,34 @@ def one_server(options, has_tls):
             reader.host.shell("sudo systemctl restart redis-server")
         reader.call("SET data kept")
         install_and_restart_no_server(reader, options.package)
-        reader.follow("setup.md", "CONFIG SET appendonly")
-        reader.follow("setup.md", "grep PONG")
-        finish_set_up(everybody)
+        refusals_under_systemd(reader)
+        with counting(everybody):
+            plan = reader.follow("setup.md", "redis-lock setup\n")
+            assert "sudo systemctl restart redis-server" in plan, plan
+            assert "WARNING" not in plan, plan
+            reader.follow("setup.md", "setup --yes")
+            reader.host.reboot()
+            reader.wait_for("loading", "0")
+            finish_set_up(everybody)
         if has_tls:
-            reader.call("ACL SAVE")
+            switch_file_on(reader)
 
         jobs.prepare(reader, reader.url(6379), has_sentinels=False)
         jobs.run_from_cron(reader.host, reader)
         jobs.run_as_service(reader.host, reader)
-        crash(everybody)
 
-        install_and_restart_no_server(reader, options.package)
-        jobs.start_service(reader.host)
-        jobs.wait_for_report(reader.host)
-        assert "lock_version" in reader.follow("upgrade.md", "INFO lock")
+        with counting(everybody):
+            install_and_restart_no_server(reader, options.package)
+            jobs.start_service(reader.host)
+            jobs.wait_for_report(reader.host)
+            assert "lock_version" in reader.follow("upgrade.md", "INFO lock")
         jobs.upgrade_program(reader.host)
         jobs.stop_service(reader.host)
-        remove(everybody)
+        # The job has ended, and so no lock is held.
+        reader.call("LOCK.QUIET END")
+        crash(everybody)
+        with counting(everybody):
+            remove(everybody)
 
 
 def start_under_sentinel(everybody):
@@ -170,56 +227,67 @@ def await_sentinels(everybody):
 
 def load_with_replicas(everybody):
     old, *replicas = everybody
+    assert "masterauth" in old.fails(guide.block("setup.md", "redis-lock setup\n"))
+    for name, value in [("masterauth", PASSWORD)] + [("tls-replication", "yes")] * old.has_tls:
+        old.call(f"CONFIG SET {name} {shlex.quote(value)}")
+        old.add_lines(f"{name} {json.dumps(value)}")
+    for reader in everybody:
+        assert ("NOT YET" in reader.follow("setup.md", "redis-lock setup\n")) == (reader is old)
     for replica in replicas:
-        replica.follow("setup.md", "master_link_status")
-    old.follow("setup.md", "CONFIG SET masterauth")
-    if old.has_tls:
-        old.call("CONFIG SET tls-replication yes")
-        old.add_lines("tls-replication yes")
+        replica.follow("setup.md", "setup --yes")
+        replica.wait_for("master_link_status", "up")
     await_sentinels(everybody)
-    output = old.follow("setup.md", "failover --no-rewrite")
-    new = re.search(r"(\S+):6379 is the primary", output)[1]
-    old.type(guide.block("setup.md", "replicaof").replace("10.0.0.2", new))
-    old.follow("setup.md", "master_link_status")
+    assert "is the primary" in old.fails(guide.block("setup.md", "--accept-quiet-time"), status=75)
+    old.follow("setup.md", "setup --yes")
+    old.wait_for("master_link_status", "up")
 
 
 def sentinel(options, has_tls):
-    """Without TLS, the hosts begin with the earlier release."""
+    """Without TLS, the hosts begin with the earlier module. With it, they get append-only files."""
     with readers(options, 3, has_tls) as everybody:
         start_under_sentinel(everybody)
         for reader in everybody:
-            # The earlier command lacks the check that this block begins with.
             install_and_restart_no_server(reader, options.package)
-            reader.follow("setup.md", "CONFIG SET appendonly")
+            # The earlier command lacks `setup`.
+            reader.host.shell("sudo cp /usr/bin/redis-lock /usr/local/bin")
             if not has_tls:
                 install_and_restart_no_server(reader, options.earlier)
-        load_with_replicas(everybody)
-        finish_set_up(everybody)
+        with counting(everybody):
+            load_with_replicas(everybody)
+            finish_set_up(everybody)
+        for reader in everybody:
+            reader.host.shell("sudo rm /usr/local/bin/redis-lock")
+            install_and_restart_no_server(reader, options.package)
+            if has_tls:
+                switch_file_on(reader)
         await_sentinels(everybody)
         everybody[0].follow("setup.md", "failover --dry-run")
 
         worker = everybody[0]
         urls = ",".join(reader.url(26379) for reader in everybody)
         jobs.prepare(worker, urls, has_sentinels=True)
-        for reader in everybody:
-            install_and_restart_no_server(reader, options.package)
         hook.enable(everybody)
-        jobs.start_service(worker.host)
-        jobs.wait_for_report(worker.host)
-        token = worker.host.shell("cat token")
-        worker.upgrade_under_sentinel(everybody)
-        await_doctor(worker)
-        assert {reader.info("lock_version") for reader in everybody} == {worker.release()}
-        assert token in primary_of(everybody).call("LOCK.INFO job:report")
-        jobs.stop_service(worker.host)
+        with counting(everybody):
+            jobs.start_service(worker.host)
+            jobs.wait_for_report(worker.host)
+            token = worker.host.shell("cat token")
+            worker.upgrade_under_sentinel(everybody)
+            await_doctor(worker)
+            assert {reader.info("lock_version") for reader in everybody} == {worker.release()}
+            assert token in primary_of(everybody).call("LOCK.INFO job:report")
+            jobs.stop_service(worker.host)
 
-        hook.restart_and_reboot(everybody)
-        await_doctor(worker)
+            hook.restart_and_reboot(everybody)
+            await_doctor(worker)
         hook.break_command(next(one for one in everybody if one.info("role") == "slave"))
 
         jobs.run_as_service(worker.host, primary_of(everybody))
         crash(everybody)
-        remove(everybody)
+        # `failover` refuses a quiet primary.
+        primary = primary_of(everybody)
+        primary.call("LOCK.QUIET END")
+        with counting(everybody):
+            remove(everybody)
 
 
 def host_for_jobs(options):

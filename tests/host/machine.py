@@ -23,6 +23,8 @@ TIMEOUT_S = 300
 
 def prepare():
     run("ip", "link", "add", BRIDGE, "up", "type", "bridge")
+    # For the tests' own writes.
+    run("ip", "address", "add", "10.0.0.1/24", "dev", BRIDGE)
     # The hosts get the unified hierarchy, even if this machine still has the older ones.
     if not (CGROUPS / "cgroup.procs").exists():
         run("mount", "-t", "cgroup2", "none", CGROUPS)

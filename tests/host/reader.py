@@ -1,5 +1,6 @@
 """An operator at one host, who types the blocks of the guide."""
 
+import json
 import re
 import shlex
 import subprocess
@@ -23,11 +24,12 @@ class Reader:
 
     def __init__(self, host, certificates=None):
         self.host, self.has_tls = host, certificates is not None
+        self.certificates = certificates
         # With TLS, the certificate has only names.
         self.name = host.name if self.has_tls else host.address
-        self.login = guide.block("setup.md", "read -rs REDISCLI_AUTH")
+        self.login = guide.block("operations.md", "read -rs REDISCLI_AUTH")
         if self.has_tls:
-            self.login += guide.block("setup.md", "rediss://")
+            self.login += guide.block("operations.md", "rediss://")
             for file in ("ca.crt", "client.crt", "client.key"):
                 host.write(f"tls/{file}", (certificates / file).read_bytes(), 0o600)
 
@@ -35,11 +37,24 @@ class Reader:
         return f"{'rediss' if self.has_tls else 'redis'}://{self.name}:{port}"
 
     def type(self, script, typed=""):
-        """Runs a script in a shell that was prepared as the set-up page says."""
+        """Runs a script in a shell that was prepared as the manual says."""
         return self.host.shell(self.login + script, f"{PASSWORD}\n{typed}\n")
 
     def follow(self, page, *words, typed=""):
         return self.type(guide.block(page, *words), typed)
+
+    def fails(self, command, status=1):
+        """Returns the output of a command that has to exit with this status."""
+        return self.type(f"{command.strip()} 2>&1 && exit 1; test $? = {status}")
+
+    def create_user(self, line):
+        """Sends a `user` line to the server, and saves it, as the set-up page says."""
+        _, *rules = (word.replace("PASSWORD", JOB_PASSWORD) for word in line.split())
+        self.call(f"ACL SETUSER {shlex.join(rules)}")
+        if self.call("CONFIG GET aclfile") == "aclfile":
+            self.add_lines(" ".join(["user", *map(json.dumps, rules)]))
+        else:
+            self.call("ACL SAVE")
 
     def call(self, command):
         return self.type(f"redis-cli -e {command}")

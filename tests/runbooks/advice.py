@@ -8,6 +8,7 @@ from host_shell import HostShell
 from support import deployed, has_data, is_plain, is_primary, redis_lock, store_data
 
 from testkit import ReplyError, wait_until
+from testkit.access import documented_rules
 from testkit.deployments import Monitored, Quorum, Replicated, Single
 
 KEY = "{k}order"
@@ -31,9 +32,12 @@ def follow(options, deployment, address):
         has_acted = False
         for node in report["nodes"]:
             process, text = processes[node["node"]], " ".join(node["problems"] + node["warnings"])
-            if "first block of step 2" in text:
-                HostShell(options.program, process).switch_file_on()
+            if "on a node of a quorum, sync every write" in text and isinstance(deployment, Quorum):
+                shell = HostShell(options.program, process)
+                shell.switch_file_on()
+                shell.sync_every_write()
                 has_acted = True
+                continue
             for command in re.findall(r"Send ((?:CONFIG|SENTINEL) SET .*?)[.,](?: |$)", text):
                 process.call(*command.split())
                 has_acted = True
@@ -74,6 +78,10 @@ def one_server(options, flavour):
         store_data(server)
         server.call("CONFIG", "SET", "maxmemory", "1gb", "maxmemory-policy", "volatile-lru")
         assert examine(options, deployment, server)["crash"]["two_holders"]
+        assert follow(options, deployment, server)["crash"]["no_grants_ms"] > LEASE_MS
+        shell = HostShell(options.program, server)
+        shell.switch_file_on()
+        shell.sync_every_write()
         assert follow(options, deployment, server)["crash"]["no_grants_ms"] == 0
         acquire(server)
         server.crash()
@@ -182,6 +190,31 @@ def quorum(options, flavour):
             assert has_data(node)
         assert reply(first, "LOCK.QACQUIRE", KEY, "bob", LEASE_MS) in (None, "NOQUORUM")
         assert first.call("EXISTS", KEY) == 1
+
+
+def denied_votes(options, flavour):
+    """A user who is limited to the application's keys is no fault."""
+    with deployed(Quorum, flavour) as deployment:
+        first = deployment.servers[0]
+        for node in deployment.servers:
+            node.call("ACL", "SETUSER", "voter", "on", ">voter", *documented_rules("coordinator"))
+        first.call("CONFIG", "SET", "quorum.user", "voter", "quorum.password", "voter")
+        for rules, is_denied in (
+            ("-lock.node", True),
+            ("resetkeys", True),
+            ("resetkeys %R~*", True),
+            ("resetkeys ~{k}*", False),
+            ("allkeys", False),
+        ):
+            for node in deployment.servers:
+                node.call("ACL", "SETUSER", "voter", "resetkeys", *documented_rules("coordinator"))
+                node.call("ACL", "SETUSER", "voter", *rules.split())
+            if not is_denied:
+                acquire(first, "LOCK.QACQUIRE")
+            report = examine(options, deployment, first)
+            assert report["healthy"], report
+            warned = ["NOPERM" in "".join(node["warnings"]) for node in report["nodes"]]
+            assert warned == [is_denied] * 3, (rules, report)
 
 
 def differences(options, flavour):

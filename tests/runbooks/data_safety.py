@@ -1,4 +1,4 @@
-"""Follows the set-up and its remedies where an append-only file can lose the user's data."""
+"""Follows the steps for the append-only file, and their remedies where it can lose data."""
 
 import contextlib
 import itertools
@@ -72,13 +72,13 @@ def contents(shell):
 
 
 def assert_refused(shell, words, prologue=""):
-    """The set-up's block names the cause, and changes nothing."""
+    """The check names the cause, and changes nothing."""
 
     def state():
         return shell.config.read_text(), shell.server.info("persistence")["aof_enabled"]
 
     before = state()
-    status, output = shell.run(prologue + guide.block("setup.md", "--before-aof"))
+    status, output = shell.check_before_file(prologue)
     assert status != 0, output
     assert words in output, output
     assert state() == before
@@ -96,6 +96,14 @@ def assert_survives_restart(shell):
     data = write(shell)
     shell.service("restart")
     assert contents(shell) == data
+
+
+def rewrite_file(shell):
+    shell.server.call("BGREWRITEAOF")
+    wait_until(
+        "the rewrite has finished",
+        lambda: shell.server.info("persistence")["aof_rewrite_in_progress"] == "0",
+    )
 
 
 def give_rights(shell):
@@ -141,17 +149,14 @@ def whole_life(options, flavour):
             shell.install(options.releases / LAST / MODULE.name)
         separate(*shells)
         for step in (
-            lambda shell: shell.follow("setup.md", "grep PONG"),
-            lambda shell: shell.follow("setup.md", "noeviction"),
-            lambda shell: shell.follow(
-                "setup.md", "ACL SETUSER", replace=("read -rs password", "password=jobs")
-            ),
-            lambda shell: shell.follow("setup.md", "CONFIG REWRITE"),
+            lambda shell: shell.sync_every_write(),
+            lambda shell: shell.follow("setup.md", "setup --yes"),
+            lambda shell: shell.server.add_line(guide.block("setup.md", "user jobs")),
             lambda shell: shell.service("restart"),
             lambda shell: shell.install(),
             lambda shell: shell.follow("upgrade.md", "systemctl restart", "redis-cli INFO lock"),
             lambda shell: doctor(shell, 0),
-            lambda shell: shell.follow("install.md", "sed -i"),
+            lambda shell: shell.follow("install.md", "remove --yes"),
         ):
             data = list(map(write, shells))
             for shell in shells:
@@ -161,7 +166,7 @@ def whole_life(options, flavour):
 
 
 def verdicts_match_restarts(options, flavour):
-    """The block and the doctor object exactly if this version then loses data."""
+    """The check and the doctor object exactly if this version then loses data."""
     for rules in (
         "off",
         "off ~* +@all",
@@ -176,7 +181,7 @@ def verdicts_match_restarts(options, flavour):
             data = write(shell)
             operator = HostShell(options.program, shell.server, "operator")
             verdict, advice = operator.run("redis-lock doctor")
-            refusal, _ = shell.run(guide.block("setup.md", "--before-aof"))
+            refusal, _ = shell.check_before_file()
             shell.service("restart")
             has_lost = int(contents(shell) != data)
             assert (verdict, refusal) == (has_lost, has_lost), (rules, advice)
@@ -204,6 +209,8 @@ def repair_default_user(options, flavour):
             assert "ACL SETUSER default ~* &* +@all" in advice, advice
             assert "two holders are possible" in advice, advice
             assert "would start again" not in advice, advice
+            status, output = shell.run("redis-lock remove --yes")
+            assert (status, f"PROBLEM: {OBJECTION}" in output) == (1, True), output
 
             shell.server.call("ACL", "SETUSER", "few", "on", ">few", "+@all", "-acl")
             few = HostShell(options.program, shell.server, "few")
@@ -224,11 +231,7 @@ def repair_after_lossy_restart(options, flavour):
         shell.service("restart")
         write(shell)
         give_rights(shell)
-        shell.server.call("BGREWRITEAOF")
-        wait_until(
-            "the rewrite has finished",
-            lambda: shell.server.info("persistence")["aof_rewrite_in_progress"] == "0",
-        )
+        rewrite_file(shell)
         assert_survives_restart(shell)
 
 
@@ -259,7 +262,11 @@ def default_user_that_is_on(options, flavour):
         shell.server.call("FLUSHDB")
         doctor(shell, 0)
         shell.server.call("EVAL", "redis.call('FLUSHDB') redis.call('SET', 'a', 1)", 0)
-        assert "restricts FLUSHDB" in doctor(shell, 1)
+        # The doctor cannot tell this from a lone FLUSHDB, which does no harm.
+        assert "send BGREWRITEAOF" in doctor(shell, 0)
+        assert_refused(shell, "restricts FLUSHDB")
+        rewrite_file(shell)
+        assert_survives_restart(shell)
 
     for keeps_file in (True, False):
         with host(options, flavour, *DURABLE, "user default on nopass ~* +@read") as shell:
@@ -316,6 +323,21 @@ def repair_renamed_command(options, flavour):
         shell.config.write_text(shell.config.read_text().replace(line, ""))
         separate(shell)
         assert_survives_restart(shell)
+
+
+def hidden_set_commands(options, flavour):
+    """The server writes SREM to its file only in place of SPOP."""
+    hidden = 'rename-command SREM ""'
+    with host(options, flavour, *DURABLE, hidden, 'rename-command SPOP ""') as shell:
+        doctor(shell, 0)
+        assert_survives_restart(shell)
+    with host(options, flavour, *DURABLE, hidden) as shell:
+        assert "hides SREM" in doctor(shell, 1)
+    with host(options, flavour, *DURABLE, hidden, "rename-command SPOP TAKE") as shell:
+        assert "If SPOP has another name" in doctor(shell, 0)
+        shell.server.call("SADD", "members", "a", "b")
+        shell.server.call("TAKE", "members")
+        assert "hides SREM" in doctor(shell, 1)
 
 
 def other_refusals(options, flavour):

@@ -1,35 +1,40 @@
 """Follows docs/setup.md and jobs.md, host by host, on servers with data and passwords."""
 
 import contextlib
+import json
 import os
 import re
 import shlex
 import subprocess
 import threading
 
-from support import SUDO, deployed, has_data, is_primary, redis_lock, store_data
+from support import SUDO, configure, deployed, has_data, is_plain, is_primary, redis_lock, store_data
 
-from testkit import ROOT, ReplyError, Server, free_port, guide, temporary, wait_until
+from testkit import MODULE, ReplyError, Server, free_port, guide, temporary, wait_until
 from testkit.access import documented_rules
-from testkit.deployments import SENTINEL_PASSWORD, Monitored, Sharded, Single
+from testkit.deployments import SENTINEL_PASSWORD, Monitored, Replicated, Sharded, Single
 
 # It has to survive the page's commands and the configuration file's quoting.
 PASSWORD = 'a "b" \\c $d \'e'
 QUOTED = '"' + PASSWORD.replace("\\", "\\\\").replace('"', '\\"') + '"'
-PACKAGED = "/usr/lib/redis/modules/libredis_lock.so"
 JOB_PASSWORD = PASSWORD + " `f` & \\"
-INCLUDED_TIMEOUT = "timeout 300\n"
 INCLUDED_USER = "user shop on >shop ~* +@all\n"
 
-PAGES = "".join((ROOT / "docs" / page).read_text() for page in ("setup.md", "jobs.md"))
+
+def section(page, heading):
+    return re.search(rf"^## {heading}\n.*?^## ", guide.text(page), re.M | re.S)[0]
+
+
 # The stop hook needs systemd, so tests/host runs that step.
-PAGES = re.sub(r"^## 6\. Enable the stop hook.*?^Next:", "", PAGES, flags=re.M | re.S)
-BLOCKS = re.findall(r"^```bash\n(.*?)^```", PAGES, re.M | re.S)
+PAGES = guide.text("setup.md").replace(section("setup.md", "Enable the stop hook"), "")
+PAGES += section("operations.md", "Prepare a shell")
+BLOCKS = re.findall(r"^```(?:bash|sh|conf)\n(.*?)^```", PAGES, re.M | re.S)
+BLOCKS += re.findall(r"^```bash\n(.*?)^```", guide.text("jobs.md"), re.M | re.S)
 
 # The commands of a host, whose server has another port and no service.
 HOST = """
 redis-cli() { command redis-cli -p "$PORT" "$@"; }
-redis-lock() { "$PROGRAM" -p "$PORT" "$@"; }
+REDIS_LOCK_URL=redis://127.0.0.1:$PORT
 """
 
 
@@ -41,15 +46,13 @@ class AsFound:
 
     def _start_protected(self, *lines, **_):
         included = self.home / f"included-{len(self.processes)}.conf"
-        included.write_text(f"maxmemory 1gb\n{INCLUDED_TIMEOUT}{INCLUDED_USER}")
+        included.write_text(INCLUDED_USER)
         is_replica = any(line.startswith("replicaof") for line in lines)
         is_replica |= isinstance(self, Sharded) and len(self.processes) in (1, 2)
         server = self._start(
             f"include {included}",
             f"requirepass {QUOTED}",
             "repl-diskless-sync-delay 0",
-            "maxmemory-policy allkeys-lru",
-            'save ""',
             *[f"masterauth {QUOTED}"] * is_replica,
             # No replica leaves for a primary without one before the reader has begun.
             "cluster-migration-barrier 9",
@@ -91,24 +94,22 @@ class Reader:
         return self.block("read -rs REDISCLI_AUTH") + self.block("read -rs REDIS_LOCK_SENTINEL")
 
     def prologue(self):
-        return SUDO + HOST + self.logins()
+        return SUDO + self.logins() + HOST
 
-    def on_host(self, server, *words, typed="", replace=("", "")):
+    def on_host(self, server, *words, status=0):
         """Runs the block with these words in a shell on the host of this server."""
-        text = self.block(*words).replace(*replace)
-        text = text.replace("/etc/redis/redis.conf", str(server.home / "server.conf"))
-        text = text.replace(PACKAGED, str(self.deployment.module))
-        before, *after = text.split("sudo systemctl restart redis-server\n")
-        output = ""
-        for part in (before, *after):
-            if part is not before:
-                restart(server)
-            output += self.shell(
-                f"set -e\n{self.prologue()}{part}",
-                f"{PASSWORD}\n{SENTINEL_PASSWORD}\n{typed}\n",
-                PORT=str(server.port),
-                PROGRAM=str(self.options.program),
-            )
+        file = server.home / "server.conf"
+        text = self.block(*words).replace("setup", f"setup {file} --module {MODULE}")
+        text, *restarts = text.split("sudo systemctl restart redis-server\n")
+        output = self.type(server, text, status)
+        for _ in restarts:
+            restart(server)
+        return output
+
+    def type(self, server, text, status=0):
+        script = f"{self.prologue()}{{ {text}}} 2>&1\ntest $? = {status}"
+        output = self.shell(script, f"{PASSWORD}\n{SENTINEL_PASSWORD}\n", PORT=str(server.port))
+        assert PASSWORD not in output
         return output
 
     def shell(self, script, typed="", program="bash", **variables):
@@ -169,20 +170,90 @@ def restart(server):
 
 
 def move_user(server):
-    server.included.write_text(server.included.read_text().replace(INCLUDED_USER, ""))
+    server.included.write_text("")
     server.add_line(INCLUDED_USER)
+
+
+def read_plans(reader, deployment, servers):
+    """Step 1, with the remedies of the page's table."""
+    is_watched = isinstance(deployment, Monitored)
+    for server in servers:
+        lacks_login = server is servers[0] and not isinstance(deployment, Single)
+        status = int(is_watched or lacks_login)
+        plan = reader.on_host(server, "setup\n", status=status)
+        assert ("PROBLEM: user is set in" in plan) == is_watched, plan
+        assert ("PROBLEM: The replicas have masterauth" in plan) == lacks_login, plan
+        if is_watched or "cannot save the roles" in plan:
+            move_user(server)
+        if lacks_login:
+            server.call("CONFIG", "SET", "masterauth", PASSWORD)
+            assert "masterauth differs" in reader.on_host(server, "setup\n", status=1)
+            server.add_line(f"masterauth {QUOTED}")
+            plan = reader.on_host(server, "setup\n")
+            assert "its replicas then erase their newer data" in plan, plan
+            output = configure(reader.options, server, "setup", "--yes", status=1)
+            assert "NOT YET: This is a primary with replicas" in output, output
+
+
+def save_roles(reader, deployment, new):
+    """Without Sentinel or a cluster, setup refuses each file that still has its old role."""
+    host, port = str(new).split(":")
+    for server in deployment.servers[1:]:
+        assert re.search("PROBLEM: .* replicaof ", reader.on_host(server, "setup\n", status=1))
+        file = server.home / "server.conf"
+        file.write_text(re.sub(r"(?m)^replicaof .*", "", file.read_text()))
+        if server is not new:
+            server.add_line(reader.block("replicaof").replace("10.0.0.2 6379", f"{host} {port}"))
 
 
 def load_with_replicas(reader, deployment):
     old, *replicas = deployment.servers
     for replica in replicas:
-        reader.on_host(replica, "master_link_status")
-    reader.on_host(old, "CONFIG SET masterauth")
-    output = reader.on_host(old, "failover --no-rewrite")
-    host, port = re.search(r"(\S+):(\d+) is the primary", output).groups()
-    if not isinstance(deployment, Sharded):
-        reader.on_host(old, "replicaof", replace=("10.0.0.2 6379", f"{host} {port}"))
-    reader.on_host(old, "master_link_status")
+        reader.on_host(replica, "--yes")
+        replica.wait_until_synced()
+    reader.on_host(old, "--accept-quiet-time", status=75)
+    if is_plain(deployment):
+        save_roles(reader, deployment, deployment.primary())
+    reader.on_host(old, "--yes")
+    old.wait_until_synced()
+
+
+def check_template(reader, deployment, server):
+    """The page's lines for a template are those that setup has added."""
+    lines = reader.block("loadmodule").replace("/usr/lib/redis/modules", str(MODULE.parent))
+    if not isinstance(deployment, Single):
+        lines += reader.block("min-replicas-to-write")
+    if isinstance(deployment, Sharded):
+        lines += re.search(r"cluster also gets `(.*?)`", PAGES)[1]
+    plan = reader.on_host(server, "setup\n")
+    assert set(re.findall(r"(?m)^    (\w.*)", plan)) == set(lines.splitlines()), plan
+
+
+def create_user(reader, server):
+    _, *rules = reader.block("user jobs").split()
+    rules = [rule.replace("PASSWORD", JOB_PASSWORD) for rule in rules]
+    server.call("ACL", "SETUSER", *rules)
+    server.add_line(" ".join(["user", *map(json.dumps, rules)]))
+
+
+def remove(reader, deployment):
+    """Follows install.md, from the replicas to the primary."""
+    old = deployment.primary()
+    for server in sorted(deployment.servers, key=lambda server: server is old):
+        plan = configure(reader.options, server, "remove")
+        assert "min-replicas-to-write 1, in" in plan, plan
+        if isinstance(deployment, Monitored):
+            assert "NOT YET" in configure(reader.options, server, "remove", "--yes", status=1)
+        if server is old:
+            reader.type(old, guide.block("install.md", "--without-module"))
+        server.process.terminate()
+        server.process.wait(120)
+        configure(reader.options, server, "remove", "--yes")
+        server.start_again()
+        server.wait_until_synced()
+        assert "lock_version" not in server.info("everything")
+        assert {b"jobs", b"shop"} <= set(server.call("ACL", "USERS"))
+    assert has_data(deployment.primary())
 
 
 def await_doctor(options, deployment, is_expected):
@@ -197,30 +268,6 @@ def await_doctor(options, deployment, is_expected):
     except TimeoutError:
         print(outcomes[-1][1])
         raise
-
-
-def save(reader, deployment, servers, forgetful):
-    """The reader has overlooked the included user of one server, until the doctor names it."""
-
-    if forgetful:
-        await_doctor(reader.options, deployment, lambda status, _: status == 0)
-        before = (forgetful.home / "server.conf").read_text()
-        output = reader.on_host(servers[0], "redis-lock doctor\n")
-        assert f"{forgetful}: WARNING: CONFIG REWRITE would keep" in output, output
-        with contextlib.suppress(RuntimeError):
-            reader.on_host(forgetful, "CONFIG REWRITE")
-        assert (forgetful.home / "server.conf").read_text() == before
-        move_user(forgetful)
-    await_doctor(reader.options, deployment, lambda status, _: status == 0)
-    for server in servers:
-        reader.on_host(server, "CONFIG REWRITE")
-    # CONFIG REWRITE adds no line for a default, so the included file still decides.
-    output = reader.on_host(servers[-1], "redis-lock doctor\n")
-    assert "would undo these settings: timeout 0." in output, output
-    for server in servers:
-        server.included.write_text(server.included.read_text().replace(INCLUDED_TIMEOUT, ""))
-    output = reader.on_host(servers[-1], "redis-lock doctor\n")
-    assert "restart" not in "".join(re.findall("WARNING.*", output)), output
 
 
 def run_job(reader, deployment):
@@ -277,29 +324,35 @@ def restart_all(options, deployment, servers):
         if server is not primary:
             restart(server)
     # Its service manager has it back before anything replaces it.
-    primary.crash()
-    primary.start_again()
+    restart(primary)
     for server in servers:
-        # With replicas, a sync for each write would be a price for nothing.
-        has_replicas = server in deployment.servers and not isinstance(deployment, Single)
-        expected = b"everysec" if has_replicas else b"always"
-        assert server.call("CONFIG", "GET", "appendfsync")[1] == expected
         assert {b"jobs", b"shop"} <= set(server.call("ACL", "USERS"))
-        assert server.call("CONFIG", "GET", "maxmemory-policy")[1] == b"noeviction"
-        assert server.call("CONFIG", "GET", "timeout")[1] == b"0"
+        assert server.info("persistence")["aof_enabled"] == "0"
 
     def is_only_quiet(_, output):
         """The primary's restart begins a quiet time."""
         lines = [line for line in output.splitlines() if re.match(r"[\d.]+:\d+: ", line)]
-        return "would start again" in output and all(
+        return bool(lines) and all(
             re.search("Nothing is wrong|WARNING|[Qq]uiet|QUIET", line) for line in lines
         )
 
     await_doctor(options, deployment, is_only_quiet)
     assert is_primary(primary)
     assert has_data(primary)
+    assert int(primary.info("lock")["lock_quiet_ms"]) > 0
     if not isinstance(deployment, Single):
         deployment.wait_for_replicas()
+
+
+def end_quiet_times(options, deployment, servers):
+    """No client has locked yet. A primary whose replicas return begins another quiet time."""
+
+    def is_content(status, _):
+        for server in filter(is_primary, servers):
+            server.call("LOCK.QUIET", "END")
+        return status == 0
+
+    await_doctor(options, deployment, is_content)
 
 
 def install(options, flavour, layout):
@@ -308,33 +361,48 @@ def install(options, flavour, layout):
         servers = [server for server in deployment.processes if hasattr(server, "included")]
         replicated = [] if layout is Single else deployment.servers
         store_data(servers[0])
-        # Sentinel rewrites the files without asking, so there step 1 is the only protection.
-        forgetful = None if layout is Monitored else servers[0]
-        for server in servers:
-            if server is not forgetful:
-                move_user(server)
-            if layout is Sharded:
-                reader.on_host(server, "replica-migration")
 
         with counting(deployment):
+            read_plans(reader, deployment, servers)
+            check_template(reader, deployment, servers[0])
             for server in servers:
-                reader.on_host(server, "CONFIG SET appendonly")
                 if server not in replicated:
-                    reader.on_host(server, "grep PONG")
+                    reader.on_host(server, "--yes")
             if replicated:
                 load_with_replicas(reader, deployment)
             for server in servers:
-                reader.on_host(server, "noeviction")
-                if server in replicated:
-                    reader.on_host(server, "lock.max-ttl")
-                reader.on_host(server, "ACL SETUSER", typed=JOB_PASSWORD)
-            save(reader, deployment, servers, forgetful)
+                rewrites = "user default" in (server.home / "server.conf").read_text()
+                assert layout is Monitored or not rewrites, "something has sent CONFIG REWRITE"
+                create_user(reader, server)
+            end_quiet_times(options, deployment, servers)
+            reader.on_host(servers[0], "redis-lock doctor")
             if replicated:
                 reader.on_host(servers[0], "--dry-run")
             run_job(reader, deployment)
         check_rules(servers[0])
         restart_all(options, deployment, servers)
+        if replicated:
+            end_quiet_times(options, deployment, servers)
+            with counting(deployment):
+                remove(reader, deployment)
         return reader.executed
+
+
+def persistence_of_replicas(options, flavour):
+    with deployed(type("Replicated", (AsFound, Replicated), {}), flavour) as deployment:
+        _, first, second = deployment.servers
+        first.call("CONFIG", "SET", "save", "")
+        output = configure(options, first, "setup", "--yes", status=1)
+        assert "this one has no persistence, while its primary has snapshots" in output, output
+        first.call("CONFIG", "SET", "save", "3600 1")
+
+        # The second replica gets the first one's limit without being told.
+        configure(options, first, "setup", "--yes", "--max-ttl", "9s")
+        restart(first)
+        first.wait_until_synced()
+        assert "max-ttl 9000\n" in configure(options, second, "setup")
+        output = configure(options, second, "setup", "--max-ttl", "5s")
+        assert f"lock.max-ttl is 5000 here and 9000 on {first}" in output, output
 
 
 def install_with_tls(options, flavour):
@@ -343,16 +411,20 @@ def install_with_tls(options, flavour):
         (server,) = deployment.servers
         files, port = deployment.home / "tls", free_port()
         guide.make_tls_files(files, "localhost")
-        move_user(server)
         server.add_line(f"tls-ca-cert-file {files}/ca.crt\ntls-cert-file {files}/client.crt")
         server.add_line(f"tls-key-file {files}/client.key\ntls-port {port}")
         restart(server)
         store_data(server)
 
         reader = TlsReader(options, deployment, port)
-        for words in ("CONFIG SET appendonly", "grep PONG", "noeviction", "ACL SETUSER"):
-            reader.on_host(server, words, typed=JOB_PASSWORD)
-        reader.on_host(server, "CONFIG REWRITE")
+        # With this setting, setup prefers the port for TLS.
+        server.add_line("tls-replication yes")
+        output = reader.on_host(server, "--yes")
+        assert f"localhost:{port} runs with" in output, output
+        create_user(reader, server)
+        server.call("LOCK.QUIET", "END")
+        reader.on_host(server, "redis-lock doctor")
+        assert "PONG" in reader.type(server, "redis-cli PING\n")
         assert has_data(server)
 
         login = reader.block("REDIS_LOCK_USER=")

@@ -1,13 +1,16 @@
 """Types the manual's blocks on the host of one server, and stands in for its service manager."""
 
 import os
+import re
 import subprocess
 
 from support import SUDO
 
-from testkit import MODULE, TIMEOUT_S, guide
+from testkit import MODULE, TIMEOUT_S, guide, wait_until
 
 SERVICE = "systemctl:"
+MODULES = "/usr/lib/redis/modules"
+PAGE = "append-only.md"
 
 
 class HostShell:
@@ -19,8 +22,12 @@ class HostShell:
 
     def run(self, text):
         """Returns the exit status and the output."""
+        text = text.replace("redis-lock setup", f"redis-lock setup --module {MODULES}/{MODULE.name}")
+        # sudo clears the environment, and the password is then the user's in the file.
+        user = f" --user {self.user}" * bool(self.user)
+        text = re.sub("redis-lock (setup|remove)", rf"\g<0> {self.config}{user}", text)
         text = text.replace("/etc/redis/redis.conf", str(self.config))
-        text = text.replace("/usr/lib/redis/modules", str(self.server.home))
+        text = text.replace(MODULES, str(self.server.home))
         variables = {
             "PATH": f"{self.program.parent}:{os.environ['PATH']}",
             "REDIS_LOCK_URL": f"redis://{self.server}",
@@ -68,5 +75,23 @@ systemctl() {{ echo "{SERVICE} $1"; read -r; }}
         link.unlink(missing_ok=True)
         link.symlink_to(module)
 
+    def check_before_file(self, prologue=""):
+        """Steps 1 and 2 of the page on the append-only file. Returns the status and the output."""
+        run_id = re.search(r"run_id:(\w+)", self.follow(PAGE, "INFO server"))[1]
+        return self.run(prologue + guide.block(PAGE, "--before-aof").replace("RUN_ID", run_id))
+
     def switch_file_on(self):
-        self.follow("setup.md", "--before-aof")
+        status, output = self.check_before_file()
+        assert status == 0, output
+        assert "OK" in self.follow(PAGE, "CONFIG SET")
+        fields = re.findall(r"`(aof_\w+:\w+)`", guide.text(PAGE))
+        assert fields
+        wait_until(
+            "the file is complete",
+            lambda: set(fields) <= set(self.follow(PAGE, "INFO persistence").split()),
+        )
+        self.server.add_line(guide.block(PAGE, "appendonly yes", language="conf"))
+
+    def sync_every_write(self):
+        self.server.call(*re.search(r"Send `(CONFIG SET .*?)`", guide.text(PAGE))[1].split())
+        self.server.add_line(guide.block(PAGE, "appendfsync"))

@@ -3,7 +3,8 @@
 import contextlib
 import subprocess
 
-from support import has_data, store_data
+from host_shell import HostShell
+from support import configure, has_data, store_data
 
 from testkit import MODULE, ReplyError, guide, temporary
 from testkit.access import documented_rules
@@ -21,16 +22,15 @@ ODD_LINES = """user quoted on nopass "+lock.info" +ping
 \t"USER" single on nopass '+lock.info' +"lock.renew" +ping\r"""
 ODD_SETTINGS = """  LOCK.Max-Waiters 7
 \t"lock.max-keys" 7
+quorum.password secret
 'quorum.retry-jitter' 7\r"""
 
 
 def follow(server, *words):
-    """Runs a block as on the server's host, and returns its output. The caller restarts."""
+    """Runs a block as on the server's host, and returns its output."""
     text = guide.block("install.md", *words)
-    text = text.replace("/etc/redis/redis.conf", str(server.home / "server.conf"))
     text = text.replace("/usr/lib/redis/modules", str(MODULE.parent))
-    host = 'set -e; sudo() { "$@"; }; systemctl() { :; }\n'
-    host += f'redis-cli() {{ command redis-cli -p {server.port} "$@"; }}\n'
+    host = f'redis-cli() {{ command redis-cli -p {server.port} "$@"; }}\n'
     return subprocess.check_output(["bash", "-c", host + text], text=True)
 
 
@@ -85,8 +85,17 @@ def respell(server):
     server.add_line(ODD_SETTINGS)
 
 
-def remove(_, flavour):
-    for place in ("configuration", "aclfile", "configuration by hand", "aclfile by hand"):
+def move_to_included_file(server):
+    """The wildcard would also match a backup whose name has no leading dot."""
+    file, folder = server.home / "server.conf", server.home / "conf.d"
+    folder.mkdir()
+    file.rename(folder / "all")
+    file.write_text(f"include {folder}/*\n")
+
+
+def remove(options, flavour):
+    places = ("configuration", "aclfile", "configuration by hand", "aclfile by hand")
+    for place in (*places, "included configuration by hand"):
         with temporary(
             Installed, *DURABLE, flavour=flavour, modules=[MODULE, COORDINATOR]
         ) as server:
@@ -101,6 +110,8 @@ def remove(_, flavour):
                 server.add_line(f' "ACLFILE"\t"{server.home}/the users"\r')
             if "by hand" in place:
                 respell(server)
+            if "included" in place:
+                move_to_included_file(server)
             restart(server)
             store_data(server)
             server.call("CONFIG", "SET", "lock.max-ttl", 60000, "quorum.retry-delay", 70)
@@ -110,8 +121,16 @@ def remove(_, flavour):
                 server.call("ACL", "SAVE")
             before = other_rights(server)
 
-            follow(server, "sed -i")
-            restart(server)
+            shell = HostShell(options.program, server)
+            plan = shell.follow("install.md", "redis-lock remove\n")
+            assert "appendfsync always" in plan, plan
+            assert "secret" not in plan, plan
+            if place == "aclfile":
+                configure(options, server, "remove", "--yes")
+                restart(server)
+            else:
+                shell.follow("install.md", "remove --yes")
+            assert "Nothing to change" in configure(options, server, "remove", "--yes")
             assert not has_module(server), place
             assert has_data(server), place
             assert other_rights(server) == before, place

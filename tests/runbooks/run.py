@@ -19,6 +19,7 @@ import first_installation
 import loading
 import refusals
 import resharding
+import set_up
 import upgrade
 
 from testkit import flavours, runbook
@@ -49,6 +50,7 @@ def cases():
         (advice.with_replicas, oldest, Replicated),
         (advice.differences, oldest),
         (advice.quorum, redis),
+        (advice.denied_votes, redis),
         (advice.one_server, flavours.oldest("valkey")),
         (discovery.stray_replica, redis),
         (discovery.stray_behind_running_replica, redis),
@@ -68,6 +70,16 @@ def cases():
         (first_installation.install, valkey, Replicated),
         (first_installation.install, oldest, Single),
         (first_installation.install_with_tls, oldest),
+        (first_installation.persistence_of_replicas, redis),
+        *((set_up.unsafe_restarts, server) for server in (oldest, valkey)),
+        *((set_up.doctor_finds_leftovers, server) for server in (oldest, redis, valkey)),
+        (set_up.a_crash_frees_no_lock, redis),
+        (set_up.files_keep_their_form, oldest),
+        (set_up.adds_only_what_is_missing, redis),
+        (set_up.logins, valkey),
+        (set_up.unsaved_role, redis),
+        (set_up.unfit_servers, redis),
+        (set_up.shared_files, redis),
         (resharding.slot_open_on_replica, valkey),
         (data_safety.whole_life, oldest),
         (data_safety.whole_life, valkey),
@@ -78,6 +90,7 @@ def cases():
         (data_safety.default_user_that_is_on, oldest),
         (data_safety.repair_shared_folder, redis),
         (data_safety.repair_renamed_command, valkey),
+        (data_safety.hidden_set_commands, redis),
         (data_safety.other_refusals, redis),
         (loading.load_while_running, oldest),
         (loading.load_while_running, valkey),

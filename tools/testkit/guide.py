@@ -7,16 +7,19 @@ from .paths import ROOT
 from .tls import make_certificates
 
 
-def block(page: str, *words: str) -> str:
+def text(page: str) -> str:
+    return (ROOT / "docs" / page).read_text()
+
+
+def block(page: str, *words: str, language: str = r"\w+") -> str:
     """The only block of a page in docs/ that has all of these words."""
-    text = (ROOT / "docs" / page).read_text()
-    blocks: list[str] = re.findall(r"^```\w+\n(.*?)^```", text, re.M | re.S)
+    blocks: list[str] = re.findall(rf"^```{language}\n(.*?)^```", text(page), re.M | re.S)
     (found,) = {code for code in blocks if all(word in code for word in words)}
     return found
 
 
 def make_tls_files(folder: Path, *hosts: str) -> None:
-    """Creates the files that the set-up page names. The certificate has no address, only names."""
+    """Creates the files that the manual names. The certificate has no address, only names."""
     make_certificates(folder, ",".join(f"DNS:{host}" for host in hosts))
     for suffix in ("crt", "key"):
         (folder / f"node.{suffix}").rename(folder / f"client.{suffix}")

@@ -32,7 +32,7 @@ pub(super) enum Layout {
 /// The servers' persistence, unless the [`Layout`] overrides it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Persistence {
-    /// An append-only file with the default `appendfsync everysec`, as under "With replicas" in `docs/setup.md`.
+    /// An append-only file with the default `appendfsync everysec`, as `docs/append-only.md` advises for replicas.
     EverySecond,
     Snapshots,
 }
