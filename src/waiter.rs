@@ -6,8 +6,9 @@ use super::reply::{QUEUED, grant};
 use lock::delivery::WaitResult;
 use lock::engine::Caller;
 use lock::queue::Client;
+use lock::refusal::Refusal;
 use lock::watchdog::ClientId;
-use module_api::{Blocked, Context, Handle, Reply};
+use module_api::{Blocked, Context, Handle, Reply, Unblockable};
 
 /// The client that sent the current command.
 pub(crate) struct CommandCaller<'c> {
@@ -45,8 +46,15 @@ impl Caller for CommandCaller<'_> {
         self.ctx.may_block()
     }
 
-    fn block(&self) -> Option<Waiter> {
-        Waiter::new(self.ctx, self.returns_owner)
+    fn block(&self) -> Result<Waiter, Refusal> {
+        match Blocked::new(self.ctx) {
+            Ok(client) => Ok(Waiter {
+                client,
+                returns_owner: self.returns_owner,
+            }),
+            Err(Unblockable::Subscribed) => Err(Refusal::Subscribed),
+            Err(Unblockable::AlreadyBlocked) => Err(Refusal::AlreadyBlocked),
+        }
     }
 }
 
@@ -59,17 +67,6 @@ pub(crate) struct Waiter {
 }
 
 impl Waiter {
-    /// Blocks the current command's client. Returns `None` if the server returns no handle.
-    ///
-    /// Call it only if [`Context::may_block`] is true. See [`Blocked::new`] for the reason.
-    pub(crate) fn new(ctx: Context<'_>, returns_owner: bool) -> Option<Self> {
-        let client = Blocked::new(ctx)?;
-        Some(Self {
-            client,
-            returns_owner,
-        })
-    }
-
     /// Frees the handle of a client that has disconnected or was unblocked.
     pub(crate) fn release(self) {
         self.client.release();

@@ -134,9 +134,8 @@ impl Clients {
             self.stats.queue_full += u64::from(room.is_err());
             room?;
         }
-        let Some(blocked) = Blocked::new(ctx) else {
-            return Ok(Reply::Later);
-        };
+        // This module touches no key, so no other module can have blocked the client in a keyspace event.
+        let blocked = Blocked::new(ctx).map_err(|_| Error::Subscribed)?;
         let number = Number(self.next_number);
         self.next_number += 1;
         self.numbers.insert(blocked.handle(), number);

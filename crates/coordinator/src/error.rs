@@ -13,6 +13,8 @@ pub(crate) enum Error {
     NoNodes,
     #[error("ERR quorum commands can't run in a transaction or a script")]
     WithoutConnection,
+    #[error("ERR this server can't block a subscribed connection; use another connection")]
+    Subscribed,
     #[error("ERR LIMIT is not supported on a quorum")]
     Limit,
     #[error(

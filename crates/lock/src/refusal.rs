@@ -56,4 +56,11 @@ pub enum Refusal {
     TryAgain,
     #[error("UNBLOCKED this server is a replica now, retry on the new primary")]
     Demoted,
+    #[error(
+        "ERR this server can't block a subscribed connection; use another connection, or QUEUE"
+    )]
+    Subscribed,
+    /// The other module unblocks the client before the server reads its next request, so a retry can wait.
+    #[error("TRYAGAIN another module has blocked this connection during the request")]
+    AlreadyBlocked,
 }

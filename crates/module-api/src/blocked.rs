@@ -13,9 +13,9 @@ use super::reply::{Reply, send, send_error, send_text};
 use super::state::with_state;
 use redis_module::raw;
 use std::ffi::{c_int, c_void};
-use std::fmt;
 use std::marker::PhantomData;
 use std::ptr::{self, NonNull};
+use std::{fmt, mem};
 
 /// A blocked client. If this is dropped without a call of `reply` or `release`, the client gets an internal error.
 pub struct Blocked<M: Module> {
@@ -24,15 +24,47 @@ pub struct Blocked<M: Module> {
     module: PhantomData<fn(M)>,
 }
 
+/// Why Valkey refused to block a client. It sends no reply then, so the command must. Redis blocks such clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unblockable {
+    /// The connection is not an ordinary one. The only such connection that can send our commands is a subscribed one,
+    /// with RESP3.
+    Subscribed,
+    /// Another module has blocked the client during this command, in a keyspace event such as an expiry.
+    AlreadyBlocked,
+}
+
+impl Unblockable {
+    #[cold]
+    fn of(ctx: Context<'_>) -> Self {
+        // SAFETY: the struct consists of integers. The server fills in the version of it that `version` names, or
+        // leaves it alone.
+        let flags = unsafe {
+            let mut info: raw::RedisModuleClientInfoV1 = mem::zeroed();
+            info.version = 1;
+            api!(RedisModule_GetClientInfoById(
+                (&raw mut info).cast(),
+                ctx.client_id()
+            ));
+            info.flags
+        };
+        if flags & u64::from(raw::REDISMODULE_CLIENTINFO_FLAG_PUBSUB) == 0 {
+            Self::AlreadyBlocked
+        } else {
+            Self::Subscribed
+        }
+    }
+}
+
 /// The private data passed to `UnblockClient`. `None` produces an internal error reply.
 struct Sent<M: Module>(Option<M::Message>);
 
 impl<M: Module> Blocked<M> {
-    /// Blocks the current command's client. Returns `None` if the server returns no handle.
+    /// Blocks the current command's client. After an error, the caller must still reply.
     ///
     /// Call it only if [`Context::may_block`] is true. In a transaction or a script, the server sends the client an
     /// error instead of blocking it, but may still return a handle.
-    pub fn new(ctx: Context<'_>) -> Option<Self> {
+    pub fn new(ctx: Context<'_>) -> Result<Self, Unblockable> {
         // SAFETY: this is a command's context, and the callbacks have the expected signatures. With a timeout of 0,
         // only `CLIENT UNBLOCK` invokes the timeout callback.
         unsafe {
@@ -42,12 +74,13 @@ impl<M: Module> Blocked<M> {
                 Some(on_unblock::<M>),
                 Some(on_free::<M>),
                 0
-            )))?;
+            )))
+            .ok_or_else(|| Unblockable::of(ctx))?;
             api!(RedisModule_SetDisconnectCallback(
                 raw.as_ptr(),
                 Some(on_disconnect::<M>)
             ));
-            Some(Self {
+            Ok(Self {
                 raw: Some(raw),
                 module: PhantomData,
             })

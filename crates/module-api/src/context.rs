@@ -127,8 +127,8 @@ impl Context<'_> {
         self.has_flag(raw::REDISMODULE_CTX_FLAGS_OOM)
     }
 
-    /// Whether the client can be blocked. It cannot in a transaction, a script, or an ordinary call from another
-    /// module.
+    /// Whether the server may be asked to block the client. It may not in a transaction, a script, or an ordinary call
+    /// from another module. Valkey can [still refuse](crate::Unblockable).
     pub fn may_block(self) -> bool {
         !self.has_flag(
             raw::REDISMODULE_CTX_FLAGS_MULTI

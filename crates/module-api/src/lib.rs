@@ -53,7 +53,7 @@ mod timer;
 pub use alloc::ServerAlloc;
 pub use api::is_valkey;
 pub use args::{Arg, Args};
-pub use blocked::Blocked;
+pub use blocked::{Blocked, Unblockable};
 pub use call::{Value, call};
 pub use client_call::{Called, Memory};
 pub use clock::{monotonic_clock, wall_clock};

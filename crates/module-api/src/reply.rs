@@ -18,7 +18,7 @@ pub enum Reply {
     Array(Vec<Reply>),
     /// Pairs in order; RESP2 clients get them as one flat array.
     Map(Vec<(Reply, Reply)>),
-    /// No reply is sent now: the client is blocked, or the server has already replied.
+    /// No reply is sent now: the client is blocked.
     Later,
     /// The contained function sends the reply. It runs after the module's state is released and all keys are closed, so
     /// it may call commands.

@@ -7,4 +7,5 @@ mod disconnects;
 mod grant_messages;
 mod kept_places;
 mod shared;
+mod unblockable;
 mod wakeups;

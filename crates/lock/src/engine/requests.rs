@@ -4,6 +4,7 @@ use crate::fence::Token;
 use crate::lease::Ttl;
 use crate::queue::Client;
 use crate::record::Owner;
+use crate::refusal::Refusal;
 use crate::rules::Acquire;
 use crate::time::MonotonicMillis;
 use crate::watchdog::ClientId;
@@ -28,8 +29,8 @@ pub trait Caller {
     /// Whether the client can be blocked, which is not possible in a transaction or script.
     fn may_block(&self) -> bool;
 
-    /// Blocks the client. Call it only if `may_block` is true. Returns `None` if the server returns no handle.
-    fn block(&self) -> Option<Self::Client>;
+    /// Blocks the client. Call it only if `may_block` is true. Fails if the server refuses all the same.
+    fn block(&self) -> Result<Self::Client, Refusal>;
 }
 
 /// How long a client waits.
@@ -102,7 +103,7 @@ pub enum Outcome {
     Busy,
     /// The request has a place in the queue.
     Queued,
-    /// No reply is due now: the server has been asked to block the client.
+    /// No reply is due now: the client is blocked.
     Waits,
 }
 

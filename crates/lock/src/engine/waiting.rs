@@ -105,7 +105,7 @@ impl<C: Client> Engine<C> {
             && let Some(ticket) = self.waits.find(name, &owner, id)
         {
             if !self.waits.is_abandoned(ticket, monotonic) {
-                return Ok(self.retry(ticket, request, monotonic, caller));
+                return self.retry(ticket, request, monotonic, caller);
             }
             self.stats.timeouts += 1;
             if let Some(waiter) = self.waits.leave(ticket) {
@@ -139,8 +139,9 @@ impl<C: Client> Engine<C> {
             self.stats.queue_full += u64::from(room.is_err());
             room?;
         }
-        let Some((wait_state, outcome)) = self.wait_state(request, &user, monotonic, caller) else {
-            return Ok(Outcome::Waits);
+        let Some((wait_state, outcome)) = self.wait_state(request, &user, monotonic, caller)?
+        else {
+            return Ok(Outcome::Busy);
         };
         let ticket = self.waits.join(
             locks.clone(),
@@ -208,8 +209,8 @@ impl<C: Client> Engine<C> {
         self.waits.find(&name, &asked.owner.into(), asked.request?)
     }
 
-    /// Builds a request's wait state, and blocks its client if requested. Returns `None` if blocking returns no
-    /// handle, or if the request does not ask to wait.
+    /// Builds a request's wait state, and blocks its client if requested. Returns `None` if the request does not ask
+    /// to wait. Fails if a `BLOCK` request's client cannot block.
     ///
     /// A `QUEUE` request is queued without blocking if its client cannot block, or if too many clients are blocked.
     fn wait_state(
@@ -218,8 +219,8 @@ impl<C: Client> Engine<C> {
         user: &User,
         now: MonotonicMillis,
         caller: &impl Caller<Client = C>,
-    ) -> Option<(WaitState<C>, Outcome)> {
-        Some(match request.wait {
+    ) -> Result<Option<(WaitState<C>, Outcome)>, Refusal> {
+        Ok(Some(match request.wait {
             Wait::Keep {
                 keep_ms,
                 channel,
@@ -230,7 +231,7 @@ impl<C: Client> Engine<C> {
                     None => None,
                     Some(timeout) => {
                         let end = timeout.end(now).unwrap_or(MonotonicMillis(u64::MAX));
-                        Some((caller.block()?, end))
+                        caller.block().ok().map(|client| (client, end))
                     }
                 };
                 let outcome = if poll.is_some() {
@@ -254,8 +255,8 @@ impl<C: Client> Engine<C> {
                 let wait_state = WaitState::Blocked(caller.block()?, timeout.end(now));
                 (wait_state, Outcome::Waits)
             }
-            Wait::No | Wait::GiveUp => return None,
-        })
+            Wait::No | Wait::GiveUp => return Ok(None),
+        }))
     }
 
     /// Refreshes a `QUEUE` waiter when its request is retried.
@@ -265,17 +266,17 @@ impl<C: Client> Engine<C> {
         request: &Request<'_>,
         now: MonotonicMillis,
         caller: &impl Caller<Client = C>,
-    ) -> Outcome {
+    ) -> Result<Outcome, Refusal> {
         let user = caller.with_user(|name| self.users.named(name));
-        let Some((wait_state, outcome)) = self.wait_state(request, &user, now, caller) else {
-            return Outcome::Waits;
+        let Some((wait_state, outcome)) = self.wait_state(request, &user, now, caller)? else {
+            return Ok(Outcome::Busy);
         };
         let ttl = request.asked.ttl;
         let id = caller.client_id();
         if let Some(earlier) = self.waits.retry(ticket, ttl, id, wait_state) {
             earlier.reply(WaitResult::Queued);
         }
-        outcome
+        Ok(outcome)
     }
 
     /// Withdraws a `QUEUE` request. The withdrawal is remembered, so that a delayed retry cannot rejoin the queue.

@@ -230,8 +230,8 @@ impl Caller for TestCaller<'_> {
         true
     }
 
-    fn block(&self) -> Option<Blocked> {
-        Some(Blocked {
+    fn block(&self) -> Result<Blocked, Refusal> {
+        Ok(Blocked {
             id: self.id,
             inbox: Rc::clone(self.inbox),
         })

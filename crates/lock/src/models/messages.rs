@@ -12,6 +12,7 @@ use crate::memory::{Memory, Value};
 use crate::name::Lock;
 use crate::queue::{Client, Limits};
 use crate::record::{Owner, RequestId};
+use crate::refusal::Refusal;
 use crate::rules::{Acquire, Done, Mode, Requester};
 use crate::time::{MonotonicMicros, Now, UnixMicros};
 use crate::watchdog::ClientId;
@@ -63,8 +64,8 @@ impl Caller for Connection {
         false
     }
 
-    fn block(&self) -> Option<Self> {
-        None
+    fn block(&self) -> Result<Self, Refusal> {
+        Err(Refusal::Subscribed)
     }
 }
 
