@@ -4,8 +4,9 @@ use redis_module::alloc::RedisAlloc;
 use std::alloc::{GlobalAlloc, Layout};
 use std::ptr;
 
-/// The largest alignment that `RedisAlloc` is trusted to provide: two words, as is usual for `malloc`.
-const SERVER_ALIGN: usize = 2 * size_of::<usize>();
+/// The largest alignment that `RedisAlloc` is trusted to provide: one word. `malloc` usually provides two, but a
+/// server whose allocator cannot report a block's size stores the size in the first word.
+const SERVER_ALIGN: usize = size_of::<usize>();
 
 /// A global allocator backed by the server's. Some types need more alignment than the server provides. For those it
 /// over-allocates, and stores the original pointer just before the aligned block.
@@ -59,6 +60,44 @@ unsafe impl GlobalAlloc for ServerAlloc {
                         .read_unaligned(),
                     padded,
                 );
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redis_module::raw;
+    use std::ffi::c_void;
+
+    const PREFIX: usize = size_of::<usize>();
+
+    unsafe extern "C" fn alloc_after_prefix(size: usize) -> *mut c_void {
+        // SAFETY: the block is longer than the prefix.
+        unsafe { libc::malloc(PREFIX + size).byte_add(PREFIX) }
+    }
+
+    unsafe extern "C" fn free_with_prefix(block: *mut c_void) {
+        // SAFETY: the block came from `alloc_after_prefix`.
+        unsafe { libc::free(block.byte_sub(PREFIX)) }
+    }
+
+    #[test]
+    fn blocks_are_aligned_where_the_server_aligns_only_to_a_word() {
+        // SAFETY: no other test uses these two function pointers. Each block is written within its size, and freed
+        // with its layout.
+        unsafe {
+            raw::RedisModule_Alloc = Some(alloc_after_prefix);
+            raw::RedisModule_Free = Some(free_with_prefix);
+            for align in [1, 8, 16, 32, 4096] {
+                for size in [1, 16, 24, 1000] {
+                    let layout = Layout::from_size_align(size, align).unwrap();
+                    let block = ServerAlloc.alloc(layout);
+                    assert_eq!(block.addr() % align, 0, "{layout:?}");
+                    block.write_bytes(0xff, size);
+                    ServerAlloc.dealloc(block, layout);
+                }
             }
         }
     }
