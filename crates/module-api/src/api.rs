@@ -1,7 +1,7 @@
 //! Access to the module API's function pointers.
 //!
-//! The server fills in a pointer for each function that it has. Those listed in `required!` exist since Redis 7.0, and
-//! are checked once at load time. Any other function must be checked where it is used.
+//! The server fills in a pointer for each function that it has. Those listed in `required!` exist since Redis 7.0.5,
+//! and are checked once at load time. Any other function must be checked where it is used.
 
 use redis_module::raw;
 use std::ffi::{c_int, c_void};

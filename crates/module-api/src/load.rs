@@ -24,6 +24,10 @@ const OPTIONS: c_int = raw::REDISMODULE_OPTION_NO_IMPLICIT_SIGNAL_MODIFIED.cast_
 /// for each key that it then deletes. The bit does not have this meaning on Redis.
 const VALKEY_OPTIONS: c_int = 1 << 5;
 
+/// The oldest supported Redis, in the format of `server_version`.
+const OLDEST: c_int = 0x0007_0006;
+const NEEDS: &str = "needs Redis 7.0.6 or Valkey 8.1 or newer";
+
 /// Defines the global state, the allocator and the entry points for a type that implements [`Module`]. Use it once per
 /// library.
 #[macro_export]
@@ -133,9 +137,12 @@ pub unsafe fn on_unload<M: Module>() -> c_int {
 fn load<M: Module>(ctx: Context<'_>, mut args: Args<'_>) -> Result<(), String> {
     if let Some(name) = first_missing() {
         return Err(format!(
-            "needs Redis 7.0 or Valkey 8.1 or newer, this server is {} and has no {name}",
-            server_version()
+            "{NEEDS}, this server is {} and has no {name}",
+            dotted(server_version())
         ));
+    }
+    if let Some(warning) = too_old(server_version()) {
+        ctx.warn(&format!("{}: {warning}", M::TITLE));
     }
     check_is_current()?;
     let options = OPTIONS | if is_valkey() { VALKEY_OPTIONS } else { 0 };
@@ -161,10 +168,24 @@ fn load<M: Module>(ctx: Context<'_>, mut args: Args<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// The server's version, as `major.minor.patch`.
-fn server_version() -> String {
+/// The warning for a server that has all required functions, but is older than [`OLDEST`].
+fn too_old(version: c_int) -> Option<String> {
+    (version < OLDEST).then(|| {
+        format!(
+            "{NEEDS}, this server is {} and can crash when a blocked client disconnects (redis#11500); upgrade it",
+            dotted(version)
+        )
+    })
+}
+
+/// The server's version, with one byte for each part.
+fn server_version() -> c_int {
     // SAFETY: the server set this function pointer at load time, and it takes no arguments.
-    let version = unsafe { raw::RedisModule_GetServerVersion.map_or(0, |version| version()) };
+    unsafe { raw::RedisModule_GetServerVersion.map_or(0, |version| version()) }
+}
+
+/// Formats a server's version as `major.minor.patch`.
+fn dotted(version: c_int) -> String {
     format!(
         "{}.{}.{}",
         version >> 16,
@@ -182,6 +203,16 @@ fn version_number(text: &str) -> c_int {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_server_before_7_0_6_gets_a_warning() {
+        let warning = too_old(0x0007_0005).unwrap();
+        assert!(
+            warning.starts_with("needs Redis 7.0.6 or Valkey 8.1 or newer, this server is 7.0.5 ")
+        );
+        assert_eq!(too_old(0x0007_0006), None);
+        assert_eq!(too_old(0x0007_0204), None);
+    }
 
     #[test]
     fn the_version_has_two_digits_for_each_part() {

@@ -397,7 +397,7 @@ on_servers! {
         let [own] = own_lines(&log)[..] else {
             panic!("not just one line\n{log}");
         };
-        let line = "# <lock> redis-lock: needs Redis 7.0 or Valkey 8.1 or newer, this server is";
+        let line = "# <lock> redis-lock: needs Redis 7.0.6 or Valkey 8.1 or newer, this server is";
         let line = &format!("{line} {}", flavour.name().trim_start_matches("redis-"));
         assert!(own.contains(line), "{own}");
 
