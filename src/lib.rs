@@ -30,6 +30,7 @@ mod locks;
 mod marker;
 mod memory;
 mod module;
+mod neighbours;
 mod outage;
 mod quiet;
 mod reply;

@@ -5,6 +5,7 @@ use super::events::Subscriptions;
 use super::eviction::Eviction;
 use super::guardable::Guardable;
 use super::memory::FullServer;
+use super::neighbours::Neighbours;
 use super::quiet::QuietTimes;
 use super::waiter::Waiter;
 use lock::engine::Engine;
@@ -40,6 +41,7 @@ pub(crate) struct Locks {
     pub(crate) has_expired_promises: bool,
     pub(crate) deprecated: Deprecated,
     pub(crate) guardable: Guardable,
+    pub(crate) neighbours: Neighbours,
     pub(crate) subscriptions: Subscriptions,
     /// Whether the timer should stop unneeded subscriptions, which cannot be done from an event handler.
     pub(crate) has_idle_subscriptions: bool,

@@ -134,7 +134,10 @@ impl Module for Locks {
                 self.engine.announcements.mark_stored();
                 return false;
             }
-            Event::ModuleLoaded => return false,
+            Event::ModuleLoaded | Event::ModuleUnloaded => {
+                self.neighbours.forget();
+                return false;
+            }
             Event::SettingsChanged => {
                 self.settings_changed(ctx);
                 self.write_markers(ctx);

@@ -10,7 +10,7 @@ pub(crate) mod startup;
 
 use super::clock::clocks;
 use super::locks::Locks;
-use super::outage;
+use super::{neighbours, outage};
 use advice::{AppendOnly, Facts, NOTE, Settings};
 use lock::time::Now;
 use module_api::Context;
@@ -42,6 +42,7 @@ pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
     let facts = facts(ctx, locks);
     let mut lines: Vec<String> = outage::describe(ctx, locks).into_iter().collect();
     lines.extend(replicated::missing_commands(ctx));
+    lines.extend(neighbours::unprotected_guards(ctx));
     lines.extend(advice::advice(&facts));
     lines.extend(locks.quiet_advice());
     lines.extend(locks.deprecated.missing_coordinator(ctx));

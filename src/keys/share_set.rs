@@ -165,6 +165,9 @@ pub(super) fn holders_of(set: &KeyView<'_>, token: Token, now: UnixMillis) -> Ve
 }
 
 /// Counts the unexpired shares in O(log n), using `ZCOUNT`.
+///
+/// The call causes no keyspace event on Valkey. The key was found when it was opened, and that server judges expiry by
+/// one time throughout a command or timer callback.
 pub(super) fn count_sharing(set: &mut OpenKey<'_>, now: UnixMillis) -> usize {
     let count = set.while_closed(|ctx, name| {
         let [from, to] = [now.0, MAX_DEADLINE.0].map(|at| at.to_string());

@@ -3,7 +3,7 @@
 use crate::error::Error;
 use crc16::{State, XMODEM};
 use lock::refusal::Refusal;
-use module_api::{Context, Value, call};
+use module_api::{Context, Value, probe};
 
 /// How many slots a cluster has.
 const SLOTS: u16 = 1 << 14;
@@ -55,9 +55,9 @@ pub(crate) fn check_served<'k>(
     if keys.iter().any(|key| slot_of(key) != slot) {
         return Err(Error::CrossSlot);
     }
-    match call(ctx, c"EXISTS", c"E", &keys) {
-        Value::Integer(_) => Ok(()),
-        _ => Err(Refusal::TryAgain.into()),
+    match probe(ctx, c"EXISTS", c"", &keys) {
+        Value::Error(..) => Err(Refusal::TryAgain.into()),
+        _ => Ok(()),
     }
 }
 

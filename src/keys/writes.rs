@@ -4,7 +4,7 @@
 //! does not check writes from a module's timer. Without the probe, a primary that was cut off would keep granting locks
 //! that its successor grants too.
 
-use module_api::{Context, Value, call};
+use module_api::{Context, Value, probe};
 use std::io::ErrorKind;
 
 /// The result of a trial write to a key.
@@ -17,11 +17,11 @@ pub(super) enum Writable {
     NotHere,
 }
 
-/// Tests whether `key` can be written, by calling `PEXPIREAT key 1 GT`. The server checks it like any write command,
+/// Tests whether `key` can be written, by probing with `PEXPIREAT key 1 GT`. The server checks it like any write command,
 /// but `GT` keeps it from changing the expiry. A cluster node refuses it if the slot has moved, or if the slot is
 /// migrating and the key is already gone.
 pub(super) fn probe_write(ctx: Context<'_>, key: &[u8]) -> Writable {
-    match probe(ctx, key) {
+    match probe_expiry(ctx, key) {
         Value::Error(_, kind) if is_about_server(kind) => Writable::NotNow,
         Value::Error(..) => Writable::NotHere,
         _ => Writable::Yes,
@@ -30,14 +30,14 @@ pub(super) fn probe_write(ctx: Context<'_>, key: &[u8]) -> Writable {
 
 /// If the server currently refuses all writes, returns the text of its error.
 pub(crate) fn write_error(ctx: Context<'_>, key: &[u8]) -> Option<Vec<u8>> {
-    match probe(ctx, key) {
+    match probe_expiry(ctx, key) {
         Value::Error(text, kind) if is_about_server(kind) => Some(text),
         _ => None,
     }
 }
 
-fn probe(ctx: Context<'_>, key: &[u8]) -> Value {
-    call(ctx, c"PEXPIREAT", c"SE", &[key, b"1", b"GT"])
+fn probe_expiry(ctx: Context<'_>, key: &[u8]) -> Value {
+    probe(ctx, c"PEXPIREAT", c"S", &[key, b"1", b"GT"])
 }
 
 /// Whether an `RM_Call` error means that all writes are refused: `ESPIPE` (`NotSeekable`), `EROFS` or `ENETDOWN`. The
@@ -54,7 +54,7 @@ fn is_about_server(kind: ErrorKind) -> bool {
 pub(crate) fn is_out_of_memory(ctx: Context<'_>, key: &[u8]) -> bool {
     ctx.is_out_of_memory()
         && matches!(
-            call(ctx, c"SETRANGE", c"ME", &[key, b"0", b""]),
+            probe(ctx, c"SETRANGE", c"M", &[key, b"0", b""]),
             Value::Error(text, _) if !text.starts_with(b"WRONGTYPE")
         )
 }

@@ -1,6 +1,6 @@
 //! Calls server commands, and reads their replies.
 
-use super::api::api;
+use super::api::{api, is_valkey};
 use super::context::Context;
 use super::key::assert_closed;
 use super::string::OwnedStr;
@@ -60,16 +60,22 @@ impl Context<'_> {
     }
 }
 
-/// Calls a server command. No [`Key`](crate::Key) may be open.
+/// Calls a server command. No [`Key`](crate::Key) may be open. The command must cause no keyspace event, not even by
+/// expiring a key: see [`probe`].
 ///
 /// `flags` are `RM_Call` flags. For example, `!` replicates, `S` refuses commands that a script could not run, `M`
 /// enforces `maxmemory`, and `E` returns refusals as error replies.
 pub fn call(ctx: Context<'_>, command: &CStr, flags: &CStr, words: &[&[u8]]) -> Value {
+    call_with(ctx, command, [flags.to_bytes(), b""], words)
+}
+
+fn call_with(ctx: Context<'_>, command: &CStr, flags: [&[u8]; 2], words: &[&[u8]]) -> Value {
     assert_closed();
     let words: Vec<OwnedStr> = words.iter().map(|word| OwnedStr::new(word)).collect();
     let mut raw: Vec<_> = words.iter().map(|word| word.as_str().as_raw()).collect();
     // Build the `RM_Call` format. Only its `v` consumes arguments: a pointer to the strings, and their count.
-    let format = [flags.to_bytes(), b"v\0"].concat();
+    let [flags, more_flags] = flags;
+    let format = [flags, more_flags, b"v\0"].concat();
     // SAFETY: the context, `command` and `words` are valid, the format is NUL-terminated, and `v` gets its two
     // arguments. `errno` is read before any other call. The reply is copied before it is freed.
     unsafe {
@@ -88,6 +94,16 @@ pub fn call(ctx: Context<'_>, command: &CStr, flags: &CStr, words: &[&[u8]]) -> 
         api!(RedisModule_FreeCallReply(reply));
         value
     }
+}
+
+/// Tests whether the server would refuse a command, which must change nothing if it runs. The result is an
+/// error if so. `flags` are those of [`call`], and select the checks.
+///
+/// On Valkey the command is not run. It could expire a key, and another module that blocks the client in that keyspace
+/// event would crash the server. Redis hides the client from keyspace events, and has no dry run before 7.2.
+pub fn probe(ctx: Context<'_>, command: &CStr, flags: &CStr, words: &[&[u8]]) -> Value {
+    let mode: &[u8] = if is_valkey() { b"DE" } else { b"E" };
+    call_with(ctx, command, [flags.to_bytes(), mode], words)
 }
 
 /// Copies a reply.

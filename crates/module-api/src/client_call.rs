@@ -137,6 +137,22 @@ impl<'c> Context<'c> {
         in_script(self, answer).unwrap_or(Called::MayBlock)
     }
 
+    /// Like [`call_and_reply`](Self::call_and_reply), but beside a module that may block the client in a keyspace
+    /// event. Outside a transaction the command is run inside a script, where the server forbids that. If no script can
+    /// be started it is run all the same, since most modules never block there.
+    pub fn call_and_reply_observed(
+        self,
+        command: &CStr,
+        args: &Args<'_>,
+        memory: Memory,
+    ) -> Called {
+        let answer = || self.call_and_reply(command, args, memory);
+        if self.is_in_transaction() || self.is_in_script() {
+            return answer();
+        }
+        in_script(self, answer).unwrap_or_else(answer)
+    }
+
     /// Retrieves an error that Valkey deferred in the previous call. The error stays buffered in the internal client
     /// that `RM_Call` uses, and would leak into that client's next reply. A `PING` reuses the same client, and so
     /// returns the error.

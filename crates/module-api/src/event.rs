@@ -34,7 +34,7 @@ pub enum Topic {
     Keys,
     /// The start and end of loading an RDB or AOF.
     Loading,
-    /// Modules being loaded.
+    /// Modules being loaded or unloaded.
     Modules,
     /// This replica's link to its primary.
     PrimaryLink,
@@ -222,6 +222,7 @@ unsafe fn read<'e>(id: u64, step: u64, data: *mut c_void) -> Option<Event<'e>> {
         raw::REDISMODULE_EVENT_MODULE_CHANGE if step == raw::REDISMODULE_SUBEVENT_MODULE_LOADED => {
             Event::ModuleLoaded
         }
+        raw::REDISMODULE_EVENT_MODULE_CHANGE => Event::ModuleUnloaded,
         raw::REDISMODULE_EVENT_MASTER_LINK_CHANGE
             if step == raw::REDISMODULE_SUBEVENT_MASTER_LINK_UP =>
         {

@@ -12,10 +12,18 @@ use std::marker::PhantomData;
 use std::ptr::{self, NonNull};
 
 /// Whether a script or a transaction is running. Works inside a filter, which has no context.
-pub(crate) fn is_inside_batch() -> bool {
-    let batch = raw::REDISMODULE_CTX_FLAGS_LUA | raw::REDISMODULE_CTX_FLAGS_MULTI;
+fn is_inside_batch() -> bool {
+    has_server_flag(raw::REDISMODULE_CTX_FLAGS_LUA | raw::REDISMODULE_CTX_FLAGS_MULTI)
+}
+
+/// Whether a script is running. Works inside a filter too.
+pub(crate) fn is_inside_script() -> bool {
+    has_server_flag(raw::REDISMODULE_CTX_FLAGS_LUA)
+}
+
+fn has_server_flag(flags: u32) -> bool {
     // SAFETY: the context may be null, in which case only server-wide flags are returned.
-    unsafe { api!(RedisModule_GetContextFlags(ptr::null_mut())) & batch.cast_signed() != 0 }
+    unsafe { api!(RedisModule_GetContextFlags(ptr::null_mut())) & flags.cast_signed() != 0 }
 }
 
 /// A handler that a filter calls for each command.

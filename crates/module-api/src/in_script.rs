@@ -1,14 +1,15 @@
 //! Runs code while the server considers a script to be running.
 //!
-//! A command that blocks inside a plain `RM_Call` crashes the server. In a transaction or a script the server refuses
-//! to block, and well-behaved modules then work synchronously instead of on a thread. A module cannot start a
-//! transaction, but it can start a script. Our script sends one `PING`, and a command filter runs the work when it sees
-//! that command. So no argument or reply passes through Lua.
+//! The server crashes if the client of a plain `RM_Call` is blocked: by the command, or on Valkey by another module in
+//! a keyspace event. In a transaction or a script the server refuses to block, and well-behaved modules then work
+//! synchronously instead of on a thread. A module cannot start a transaction, but it can start a script. Our script
+//! sends one `PING`, and a command filter runs the work when it sees that command. So no argument or reply passes
+//! through Lua.
 
 use super::api::is_valkey;
 use super::call::call;
 use super::context::Context;
-use super::filter::{Filter, Listener, is_inside_batch};
+use super::filter::{Filter, Listener, is_inside_script};
 use super::incoming::Incoming;
 use super::main_thread::MainThread;
 use super::other_modules::is_module_loaded;
@@ -23,9 +24,6 @@ const SCRIPT: &[u8] = b"return redis.pcall('PING')";
 static WORK: MainThread<Cell<Option<NonNull<()>>>> = MainThread(Cell::new(None));
 
 /// Runs `work` inside the current script, or inside a new one. Returns `None` if no script can be started.
-///
-/// Do not use this to start a script inside a transaction. The command filter would mistake the transaction for the
-/// script, and run `work` too early.
 pub(crate) fn in_script<R>(ctx: Context<'_>, work: impl Fn() -> R) -> Option<R> {
     let mut filter = Filter::default();
     filter.start::<Script>(ctx);
@@ -44,11 +42,18 @@ pub(crate) fn in_script<R>(ctx: Context<'_>, work: impl Fn() -> R) -> Option<R> 
     result
 }
 
+impl Context<'_> {
+    /// Whether a script can run. It cannot if `EVAL_RO` is renamed or disabled, or if the server has no Lua.
+    pub fn can_run_script(self) -> bool {
+        in_script(self, || ()).is_some()
+    }
+}
+
 struct Script;
 
 impl Listener for Script {
     fn on_command(command: Incoming<'_>) {
-        if !is_inside_batch() {
+        if !is_inside_script() {
             return;
         }
         if let Some(work) = WORK.0.take() {

@@ -54,7 +54,7 @@ pub use alloc::ServerAlloc;
 pub use api::is_valkey;
 pub use args::{Arg, Args};
 pub use blocked::{Blocked, Unblockable};
-pub use call::{Value, call};
+pub use call::{Value, call, probe};
 pub use client_call::{Called, Memory};
 pub use clock::{monotonic_clock, wall_clock};
 pub use command::Command;

@@ -212,6 +212,8 @@ pub enum Event<'e> {
     },
     /// A module was loaded.
     ModuleLoaded,
+    /// A module is being unloaded.
+    ModuleUnloaded,
     /// This replica's link to its primary has come up.
     PrimaryLinkUp,
     /// A replica of this server went online or offline.

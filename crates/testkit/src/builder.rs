@@ -222,7 +222,7 @@ impl ServerBuilder {
             lines.extend(wire::reach_nodes());
         }
         if self.module.is_some() && env::var_os("REDIS_LOCK_NEIGHBOUR").is_some() {
-            lines.push(format!("loadmodule \"{}\"", neighbour::library().display()));
+            lines.extend(neighbour::config_lines(self.flavour));
         }
         let has = |setting: &str| self.settings.iter().any(|(name, _)| name == setting);
         let role = if has("replicaof") {

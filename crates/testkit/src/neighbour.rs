@@ -4,16 +4,25 @@ use std::env;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-use super::{Server, preload};
+use super::{Flavour, Server, preload};
 
 static LIBRARY: LazyLock<PathBuf> = LazyLock::new(|| {
     let dir = &crate::paths::scratch();
     preload::build(dir, "neighbour", include_str!("neighbour.c"))
 });
 
-/// Returns the path of the test module that [`Server::load_neighbour`] loads, compiling it on first use.
-pub(super) fn library() -> &'static Path {
-    &LIBRARY
+static INDEXER: LazyLock<PathBuf> = LazyLock::new(|| {
+    let dir = &crate::paths::scratch();
+    preload::build(dir, "indexer", include_str!("indexer.c"))
+});
+
+/// The lines that load the test modules of every server with `REDIS_LOCK_NEIGHBOUR`.
+pub(super) fn config_lines(flavour: Flavour) -> Vec<String> {
+    let mut lines = vec![format!("loadmodule \"{}\"", LIBRARY.display())];
+    if flavour.at_least("valkey-8.1.1") {
+        lines.push(format!("loadmodule {} only-calls", Server::indexer_path()));
+    }
+    lines
 }
 
 impl Server {
@@ -41,7 +50,22 @@ impl Server {
     /// Loads a test module that subscribes to keyspace events. Its handler reads the event's key, and deletes the key
     /// if its name begins with `prey`. With `REDIS_LOCK_NEIGHBOUR`, the module may already be loaded.
     pub fn load_neighbour(&self) {
-        let path = library().to_str().expect("a path of text");
+        self.load_unless_in_mode(&LIBRARY);
+    }
+
+    /// Loads a test module that blocks the client in each keyspace event, which only Valkey allows. With
+    /// `REDIS_LOCK_NEIGHBOUR`, the module may already be loaded.
+    pub fn load_indexer(&self) {
+        self.load_unless_in_mode(&INDEXER);
+    }
+
+    /// The file that [`Server::load_indexer`] loads, quoted for a configuration file.
+    pub fn indexer_path() -> String {
+        format!("\"{}\"", INDEXER.display())
+    }
+
+    fn load_unless_in_mode(&self, library: &Path) {
+        let path = library.to_str().expect("a path of text");
         let loaded = self.call(("MODULE", "LOAD", path));
         assert!(loaded == "OK" || env::var_os("REDIS_LOCK_NEIGHBOUR").is_some());
     }

@@ -37,7 +37,7 @@ on_every_server! {
         assert_eq!(client.call("EXEC").items()[0], 5);
     }
 
-    fn a_command_that_insists_on_blocking_is_refused_and_writes_nothing(flavour) {
+    fn a_command_that_insists_on_blocking_is_refused_and_writes_nothing(flavour) needs(no_indexer) {
         let (server, token) = with_worker(flavour);
         let guarded = guard("lock", token, "WORK.BLUNT {lock}n");
         let mut client = server.raw();

@@ -2,6 +2,7 @@
 
 mod acquire;
 mod arguments;
+mod blocking_neighbour;
 mod guard;
 mod guard_modules;
 mod metadata;

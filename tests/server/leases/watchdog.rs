@@ -387,7 +387,7 @@ on_every_server! {
 
     /// The watchdog does not restore a lock that was removed or overwritten. In aioredlock#48, a renewal reacquired a
     /// lost lock.
-    fn a_watched_hold_that_is_gone_is_not_taken_back(flavour) needs(cross_slot) {
+    fn a_watched_hold_that_is_gone_is_not_taken_back(flavour) needs(cross_slot, no_indexer) {
         let server = Server::start(flavour);
         let mut events = server.events();
         let mut client = server.raw();

@@ -57,7 +57,7 @@ on_every_server! {
 
     /// Another module can safely read or delete a lock in its keyspace event handler. The server may reallocate the
     /// value during such a read, so this module would use freed memory if it still had the key open.
-    fn another_module_may_read_and_delete_a_lock_that_it_hears_of(flavour) needs(cross_slot) {
+    fn another_module_may_read_and_delete_a_lock_that_it_hears_of(flavour) needs(cross_slot, no_indexer) {
         let server = Server::build(flavour).overwriting_freed_memory().start();
         server.load_neighbour();
         for options in ["", "SHARED", "LIMIT 3", "REQID r", "WATCHDOG"] {

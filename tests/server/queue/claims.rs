@@ -103,7 +103,7 @@ on_every_server! {
     }
 
     /// A `QUEUE` request works when another module sends it, although such a call has no ACL user (redis#13619).
-    fn another_module_can_keep_a_place(flavour) {
+    fn another_module_can_keep_a_place(flavour) needs(no_indexer) {
         let server = Server::start(flavour);
         server.load_relay();
         let mut subscriber = server.raw();

@@ -609,7 +609,7 @@ on_every_server! {
     /// `MOVE` and `COPY` do not change a client's selected database while a lock has waiters. In valkey#4024, they left
     /// the client in the target database if a module subscribed to keyspace events, and its writes were replicated
     /// there.
-    fn others_may_move_keys_while_somebody_waits(flavour) needs(databases, replicaof) {
+    fn others_may_move_keys_while_somebody_waits(flavour) needs(databases, replicaof, no_indexer) {
         let server = Server::start(flavour);
         let replica = Server::build(flavour).replica_of(&server).start();
         take(&server);

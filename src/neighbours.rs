@@ -1,0 +1,53 @@
+//! Finds out whether another module could block a guarded command's client in a keyspace event.
+//!
+//! Valkey allows that, and its search module does it until an index is up to date. But the client of an `RM_Call` must
+//! not be blocked, and the server crashes if it is. Nothing reveals which modules block, so any unknown one counts.
+
+use module_api::{Context, Value, call, is_valkey};
+
+/// The modules that never block a client in a keyspace event: ours, and Valkey's script engine.
+const HARMLESS: [&[u8]; 3] = [b"lock", b"quorum", b"lua"];
+
+/// Caches the result of [`may_block`] until a module is loaded or unloaded.
+#[derive(Default)]
+pub(crate) struct Neighbours(Option<bool>);
+
+impl Neighbours {
+    /// Whether another module could block a client in a keyspace event.
+    pub(crate) fn may_block(&mut self, ctx: Context<'_>) -> bool {
+        *self.0.get_or_insert_with(|| may_block(ctx))
+    }
+
+    pub(crate) fn forget(&mut self) {
+        self.0 = None;
+    }
+}
+
+/// A warning for `LOCK.DOCTOR`, if guarded commands need the protection of a script and cannot get it.
+pub(crate) fn unprotected_guards(ctx: Context<'_>) -> Option<String> {
+    (may_block(ctx) && !ctx.can_run_script()).then(|| {
+        "LOCK.GUARD can crash this server if another module blocks clients in keyspace events, as valkey-search \
+         does. The module prevents that with a script, but EVAL_RO is disabled or renamed, or Lua is missing. Remove \
+         the line rename-command EVAL_RO, and deny that command by ACL rules instead. Until then, send LOCK.GUARD \
+         only between MULTI and EXEC."
+            .to_owned()
+    })
+}
+
+fn may_block(ctx: Context<'_>) -> bool {
+    is_valkey() && has_unknown_module(ctx)
+}
+
+/// Asks `MODULE LIST`, or `INFO` if that is disabled or renamed. Returns true if both are.
+fn has_unknown_module(ctx: Context<'_>) -> bool {
+    let is_unknown = |name: &[u8]| !HARMLESS.contains(&name);
+    if let Value::List(modules) = call(ctx, c"MODULE", c"", &[b"LIST"]) {
+        return modules.iter().any(|it| is_unknown(it.item(1).text()));
+    }
+    let Value::Text(info) = call(ctx, c"INFO", c"", &[b"module_list"]) else {
+        return true;
+    };
+    info.split(|byte| matches!(byte, b'\n' | b','))
+        .filter_map(|field| field.strip_prefix(b"module:name="))
+        .any(is_unknown)
+}
