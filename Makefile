@@ -191,10 +191,12 @@ test-replicas: servers ## Run the tests with a replica attached to each server
 # A new cluster waits two seconds before it serves, so many of those tests can run at once.
 # With I/O threads, loading a module takes seconds on a busy machine, so few of those run at once.
 DEFRAG := hz 500;activedefrag yes;active-defrag-ignore-bytes 1;active-defrag-cycle-max 5
-.PHONY: mode-io-threads mode-tls mode-cluster
-test-configurations: mode-io-threads mode-tls mode-cluster ## Run the tests with I/O threads, another module, TLS and cluster mode
+.PHONY: mode-io-threads mode-neighbour mode-tls mode-cluster
+test-configurations: mode-io-threads mode-neighbour mode-tls mode-cluster ## Run the tests with I/O threads, another module, TLS and cluster mode
 mode-io-threads: servers
 	REDIS_LOCK_CONFIG="$(DEFRAG)" scripts/test $(IN_MODES) $(call on,redis-8.8) --mode io-threads --mode neighbour --threads 2
+mode-neighbour: servers
+	scripts/test server -k '^(commands::(guard|multi_key|shared)|leases::timer|storage::full_server|quorum::locking)' $(call on,valkey-9.1) --mode neighbour
 mode-tls: servers
 	scripts/test $(IN_MODES) $(call on,redis-7.0) --mode tls
 mode-cluster: servers
