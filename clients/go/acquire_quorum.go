@@ -129,6 +129,9 @@ func (a *quorumAcquisition) ask(ctx context.Context, blocks bool, untried int) (
 	if isNil(r.err) {
 		return nil, nil
 	}
+	if errorCode(r.err) == "NOQUORUM" && isTransient(r.err) {
+		a.quorum.stranded.add(h)
+	}
 	t, err := a.accept(ctx, h, r, blocks)
 	if err != nil && (r.err == nil || r.isUnanswered()) {
 		answeredBy := a.abandon(ctx, h)

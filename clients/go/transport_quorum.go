@@ -22,6 +22,7 @@ type quorum struct {
 	current      atomic.Pointer[coordinator]
 	outage       outage
 	releaser     *releaser
+	stranded     *strandedVotes
 
 	mu          sync.Mutex
 	queues      map[string]*localQueue
@@ -37,7 +38,9 @@ func newQuorum(dialers []dialer) *quorum {
 		c.next = q.coordinators[(i+1)%len(dialers)]
 	}
 	q.current.Store(q.coordinators[0])
-	q.releaser = newReleaser(func(ctx context.Context, c command) { q.send(ctx, releasing, attemptTimeout, 0, c) })
+	release := func(ctx context.Context, c command) result { return q.send(ctx, releasing, attemptTimeout, 0, c) }
+	q.releaser = newReleaser(release)
+	q.stranded = &strandedVotes{send: release, ctx: q.releaser.ctx} // Stopping the releaser stops both.
 	return q
 }
 

@@ -18,7 +18,7 @@ const (
 // A releaser repeats the releases of abandoned attempts. A coordinator that returns from a partition may grant such an
 // attempt before it notices the closed connection, so no reply to a release is final.
 type releaser struct {
-	send func(context.Context, command)
+	send func(context.Context, command) result
 	ctx  context.Context
 	stop context.CancelFunc
 
@@ -31,7 +31,7 @@ type repeatedRelease struct {
 	end     time.Time
 }
 
-func newReleaser(send func(context.Context, command)) *releaser {
+func newReleaser(send func(context.Context, command) result) *releaser {
 	ctx, stop := context.WithCancel(context.Background())
 	return &releaser{send: send, ctx: ctx, stop: stop}
 }

@@ -26,6 +26,8 @@ from .steps import (
 )
 
 GRANT = rb"^\*2\r\n:\d{16}\r\n:"
+# A node's token, and not the time in its reply to STATUS.
+VOTE = rb"(?m)(?<!\*2\r\n)^:\d{16}"
 
 PROBE_INTERVAL_S = 1
 REPEATED_RELEASES_S = 120
@@ -93,6 +95,22 @@ def coordinator_without_nodes(trial):
     for node in quorum.nodes[:2]:
         node.crash()
     assert_cause(within(1 + GRACE_S, driver.acquire("k", wait=1000)), "NOQUORUM|nodes agreed")
+
+
+@scenario()
+def votes_of_an_attempt_without_a_quorum_are_released(trial):
+    """The coordinator loses the nodes after they have voted, so it cannot undo their votes."""
+    quorum = Quorum(trial)
+    links = quorum.move_nodes_away(trial)
+    driver = warm_driver(trial, quorum)
+    votes = [link.stall(VOTE) for link in links]
+    request = driver.acquire("k", ttl=FOR_EVER_MS)
+    for vote in votes:
+        vote.wait()
+    for link in links:
+        link.stop()
+    pass_on([request])
+    quorum.wait_until_empty()
 
 
 def wait_for_many_keys(quorum, driver):

@@ -60,7 +60,7 @@ export class Attempt {
     this.#request.timeout = timeout;
     void this.session.send(this.#request);
     const reply = await this.#reply();
-    this.#isRefused = isRefusal(reply);
+    this.#noteReply(reply);
     return reply;
   }
 
@@ -71,7 +71,7 @@ export class Attempt {
     this.#request.attempts++;
     void queue.block(coordinator, this.#request.command).then((reply) => {
       if (!reply.error) this.#blocked = undefined;
-      this.#isRefused = isRefusal(reply);
+      this.#noteReply(reply);
       this.#request.finish(reply);
     });
     const probes = session.clock.every(PROBE_INTERVAL, () => this.#probe(coordinator));
@@ -104,6 +104,13 @@ export class Attempt {
     const reply = await session.send(first);
     // After a cancellation, only this release shows whether the coordinator is healthy.
     isHealthy = !hasFailed && reply !== undefined && first.attempts === 1;
+  }
+
+  #noteReply(reply: Reply): void {
+    this.#isRefused = isRefusal(reply);
+    if (reply.error && codeOf(reply.error) === "NOQUORUM" && cannotServe(reply.error)) {
+      this.session.stranded.add(this.holder);
+    }
   }
 
   async #reply(): Promise<Reply> {

@@ -1,15 +1,15 @@
-import { ATTEMPT_TIMEOUT, type Holder } from "../protocol/protocol.js";
+import { ATTEMPT_TIMEOUT, type Holder, type Reply } from "../protocol/protocol.js";
 import { Request } from "./request.js";
 import type { Session } from "./session.js";
 
-const DURATION = 120_000;
-const MAX_ATTEMPTS = 1024;
+export const DURATION = 120_000;
+export const MAX_ATTEMPTS = 1024;
 const BATCH_SIZE = 8;
 /** Short, because the abandoned waits for one key are granted in turn and their delays add up. */
-const MIN_PAUSE = 500;
+export const MIN_PAUSE = 500;
 const PAUSE_PER_ATTEMPT = 2;
 
-interface Entry {
+export interface Entry {
   readonly holder: Holder;
   readonly end: number;
 }
@@ -33,33 +33,34 @@ export class AbandonedAttempts {
   }
 
   async #run(): Promise<void> {
+    const { session } = this;
     while (this.#entries.length > 0) {
-      await this.#pause(Math.max(MIN_PAUSE, PAUSE_PER_ATTEMPT * this.#entries.length));
+      await pause(session, Math.max(MIN_PAUSE, PAUSE_PER_ATTEMPT * this.#entries.length));
       const round = [...this.#entries];
       while (round.length > 0) {
-        const batch = round.splice(0, BATCH_SIZE).filter((entry) => this.#isWanted(entry));
-        await Promise.all(batch.map(({ holder }) => this.#release(holder)));
+        const batch = round.splice(0, BATCH_SIZE).filter((entry) => isWanted(session, entry));
+        await Promise.all(batch.map(({ holder }) => release(session, holder)));
         // A connecting socket keeps the process alive, so let it exit between batches.
-        await this.#pause(1);
+        await pause(session, 1);
       }
-      this.#entries = this.#entries.filter((entry) => this.#isWanted(entry));
+      this.#entries = this.#entries.filter((entry) => isWanted(session, entry));
     }
   }
+}
 
-  #isWanted({ end }: Entry): boolean {
-    const { session } = this;
-    return session.clock.now() < end && !session.isClosed && !session.isClientClosed();
-  }
+export function isWanted(session: Session, { end }: Entry): boolean {
+  return session.clock.now() < end && !session.isClosed && !session.isClientClosed();
+}
 
-  #release(holder: Holder): Promise<unknown> {
-    const expires = this.session.clock.now() + ATTEMPT_TIMEOUT;
-    const request = new Request(holder.release(null), "release", expires, "single");
-    request.isExpendable = true;
-    return this.session.send(request);
-  }
+/** Makes one attempt, which closing may end. */
+export function release(session: Session, holder: Holder): Promise<Reply | undefined> {
+  const expires = session.clock.now() + ATTEMPT_TIMEOUT;
+  const request = new Request(holder.release(null), "release", expires, "single");
+  request.isExpendable = true;
+  return session.send(request);
+}
 
-  /** Unlike `Clock.sleepUntil`, this does not keep the process alive. */
-  #pause(delay: number): Promise<void> {
-    return new Promise((resolve) => this.session.clock.after(delay, resolve));
-  }
+/** Unlike `Clock.sleepUntil`, this does not keep the process alive. */
+export function pause(session: Session, delay: number): Promise<void> {
+  return new Promise((resolve) => session.clock.after(delay, resolve));
 }

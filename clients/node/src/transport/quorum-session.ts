@@ -14,6 +14,7 @@ import { Coordinator } from "./coordinator.js";
 import type { LocalQueue } from "./local-queue.js";
 import { Queue, type Request } from "./request.js";
 import { Session } from "./session.js";
+import { StrandedVotes } from "./stranded.js";
 
 /** Per coordinator, for the requests that do not wait for a lock. */
 const CONNECTIONS = 64;
@@ -31,6 +32,7 @@ export class QuorumSession extends Session {
   readonly coordinators: readonly Coordinator[];
   readonly queues = new Map<string, LocalQueue>();
   readonly abandoned = new AbandonedAttempts(this);
+  readonly stranded = new StrandedVotes(this);
   protected readonly pools: readonly Coordinator[];
   readonly #renewals = new Queue<Queued>();
   readonly #releases = new Queue<Queued>();

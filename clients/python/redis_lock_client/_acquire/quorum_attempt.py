@@ -5,6 +5,7 @@ import math
 from .._protocol.commands import Command, Holder
 from .._protocol.constants import ATTEMPT_TIMEOUT
 from .._protocol.info import decode_info, text_of
+from .._protocol.replies import code_of
 from .._protocol.request import Priority, Request
 from .._runtime.base import Event
 from .._transport.session import QuorumSession
@@ -62,6 +63,8 @@ class Attempt:
                 self._session.runtime.call_later(
                     ATTEMPT_TIMEOUT, lambda: self._release_again(first, has_failed)
                 )
+            elif self._lacked_quorum:
+                self._session.stranded.add(self._holder)
 
     @property
     def may_hold(self) -> bool:
@@ -70,6 +73,13 @@ class Attempt:
             request.reply is None or self._session.library.is_reply(request.reply)
         )
         return request.sent > 0 and not is_refusal
+
+    @property
+    def _lacked_quorum(self) -> bool:
+        reply, library = self.request.reply, self._session.library
+        if not isinstance(reply, Exception):
+            return False
+        return code_of(reply) == "NOQUORUM" and library.is_transient(reply)
 
     def release(self) -> Request:
         holder, expires = self._holder, self._session.runtime.now() + self._holder.ttl

@@ -59,20 +59,26 @@ class AbandonedAttempts:
                     self._attempts.clear()
                     return
                 batch, now = attempts[start : start + BATCH_SIZE], self._runtime.now()
-                await self._release([holder for end, holder in batch if now < end])
+                holders = [holder for end, holder in batch if now < end]
+                await release_once(self._runtime, self._coordinators, holders)
         finally:
             self._schedule_round()
 
-    async def _release(self, holders: Sequence[Holder]) -> None:
-        replied, until = self._runtime.event(), self._runtime.now() + BATCH_TIMEOUT
-        requests = [
-            Request(holder, holder.release(None), Priority.RELEASE, until, is_single=True)
-            for holder in holders
-        ]
-        for request in requests:
-            request.on_reply = lambda _: replied.set()
-            self._coordinators.send(request)
-        await self._coordinators.drain_if_starved()
-        for request in requests:
-            while not request.has_reply and (left := until - self._runtime.now()) > 0:
-                await replied.wait(left)
+
+async def release_once(
+    runtime: Runtime, coordinators: Coordinators, holders: Sequence[Holder]
+) -> list[Request]:
+    """Returns the releases when all have a reply or have timed out."""
+    replied, until = runtime.event(), runtime.now() + BATCH_TIMEOUT
+    requests = [
+        Request(holder, holder.release(None), Priority.RELEASE, until, is_single=True)
+        for holder in holders
+    ]
+    for request in requests:
+        request.on_reply = lambda _: replied.set()
+        coordinators.send(request)
+    await coordinators.drain_if_starved()
+    for request in requests:
+        while not request.has_reply and (left := until - runtime.now()) > 0:
+            await replied.wait(left)
+    return requests

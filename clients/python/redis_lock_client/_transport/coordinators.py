@@ -111,6 +111,12 @@ class Coordinators:
             if self.current == failed:
                 self.current = (failed + 1) % self.count
 
+    def is_final(self, request: Request) -> bool:
+        """Whether the request has a reply that another attempt would not change."""
+        reply = request.reply
+        is_transient = isinstance(reply, Exception) and self._library.is_transient(reply)
+        return request.has_reply and not is_transient
+
     def retry_pause(self, failures: int, longest: float = MAX_BACKOFF) -> float:
         rounds, rest = divmod(failures, self.count)
         return 0.0 if rest else backoff(rounds, longest)

@@ -25,6 +25,7 @@ from .coordinators import Coordinators
 from .key_check import KeyCheck
 from .local_queue import LocalQueue
 from .scheduler import Scheduler
+from .stranded import StrandedVotes
 from .subscriber import Subscriber
 from .transport import SERVER, Transport
 from .ttl_limit import TtlLimit
@@ -159,6 +160,7 @@ class QuorumSession(Session):
         self.transport = Coordinators(runtime, topologies, self.warnings, self._plan_sweep)
         self.local_queues: dict[bytes, LocalQueue] = {}
         self.abandoned = AbandonedAttempts(runtime, self.transport)
+        self.stranded = StrandedVotes(runtime, self.transport)
         runtime.at_shutdown(self.transport.close_idle)
 
 

@@ -323,6 +323,12 @@ impl<'a> Attempt<'a> {
         } else {
             self.request = Request::Answered;
             self.is_pending = reply.as_ref().is_ok_and(|reply| *reply != Value::Nil);
+            if let Err(error) = reply
+                && error.code() == Some("NOQUORUM")
+                && cannot_serve(error)
+            {
+                self.session.stranded.add(&self.session.route, &self.holder);
+            }
         }
     }
 

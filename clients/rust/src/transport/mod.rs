@@ -11,6 +11,7 @@ mod room;
 mod route;
 mod server;
 mod session;
+mod stranded;
 mod subscriber;
 mod ttl_limit;
 

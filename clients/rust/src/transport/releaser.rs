@@ -5,7 +5,8 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
+use futures_util::{FutureExt, StreamExt, stream};
+use redis::RedisResult;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
@@ -14,28 +15,37 @@ use super::route::Route;
 use crate::runtime::locked;
 
 /// TCP's retransmissions can deliver a request long after a partition ends.
-const REPEAT_FOR: Duration = Duration::from_secs(120);
-const MAX_ENTRIES: usize = 1024;
+pub(super) const REPEAT_FOR: Duration = Duration::from_secs(120);
+pub(super) const MAX_ENTRIES: usize = 1024;
 const IN_FLIGHT: usize = 8;
-const MIN_PAUSE: Duration = Duration::from_millis(500);
+pub(super) const MIN_PAUSE: Duration = Duration::from_millis(500);
 const PAUSE_PER_ENTRY: Duration = Duration::from_millis(2);
 
 #[derive(Default)]
 pub(crate) struct Releaser(Mutex<State>);
 
 #[derive(Default)]
-struct State {
-    /// The oldest first.
-    entries: VecDeque<Entry>,
-    task: Option<JoinHandle<()>>,
-    is_stopped: bool,
+pub(super) struct State {
+    pub(super) entries: VecDeque<Entry>,
+    pub(super) task: Option<JoinHandle<()>>,
+    pub(super) is_stopped: bool,
+}
+
+impl State {
+    pub(super) fn stop(&mut self) {
+        self.is_stopped = true;
+        self.entries.clear();
+        if let Some(task) = self.task.take() {
+            task.abort();
+        }
+    }
 }
 
 #[derive(Clone)]
-struct Entry {
-    key: String,
-    owner: String,
-    end: Instant,
+pub(super) struct Entry {
+    pub(super) key: String,
+    pub(super) owner: String,
+    pub(super) end: Instant,
 }
 
 impl Releaser {
@@ -57,20 +67,16 @@ impl Releaser {
     }
 
     pub(super) fn stop(&self) {
-        let mut state = locked(&self.0);
-        state.is_stopped = true;
-        state.entries.clear();
-        if let Some(task) = state.task.take() {
-            task.abort();
-        }
+        locked(&self.0).stop();
     }
 
     async fn run(self: Arc<Self>, route: Route) {
         while let Some(pause) = self.next_pause() {
             sleep(pause).await;
             let entries = locked(&self.0).entries.clone();
+            // Failures are ignored, since the next round is the retry.
             stream::iter(entries)
-                .for_each_concurrent(IN_FLIGHT, |entry| entry.release(&route))
+                .for_each_concurrent(IN_FLIGHT, |entry| entry.release(&route).map(drop))
                 .await;
         }
     }
@@ -89,13 +95,13 @@ impl Releaser {
 }
 
 impl Entry {
-    /// Ignores failures, since the next round is the retry.
-    async fn release(self, route: &Route) {
-        if Instant::now() < self.end
-            && let Ok(slot) = route.admit(&self.key, Lane::Release, REPEAT_FOR).await
-        {
+    /// Makes one attempt, unless the entry has expired.
+    pub(super) async fn release(self, route: &Route) -> RedisResult<()> {
+        if Instant::now() < self.end {
+            let slot = route.admit(&self.key, Lane::Release, REPEAT_FOR).await?;
             let command = route.release(&self.key, self.owner.as_bytes(), None);
-            let _ = slot.send(&command).await;
+            slot.send(&command).await?;
         }
+        Ok(())
     }
 }

@@ -13,6 +13,7 @@ use super::key_check::KeyChecker;
 use super::releaser::Releaser;
 use super::route::Route;
 use super::server::Transport;
+use super::stranded::StrandedVotes;
 use super::subscriber::Subscriber;
 use crate::adapter::Adapter;
 use crate::protocol::GRACE;
@@ -23,6 +24,8 @@ pub(crate) struct Session {
     pub(crate) key_checker: Arc<KeyChecker>,
     /// Used only over a quorum.
     pub(crate) releaser: Arc<Releaser>,
+    /// Used only over a quorum.
+    pub(crate) stranded: Arc<StrandedVotes>,
     pub(crate) has_logged_quiet: AtomicBool,
     /// Each acquisition and each clean-up has a receiver, so that closing can wait for them.
     pub(crate) is_closed: watch::Sender<bool>,
@@ -44,6 +47,7 @@ impl Session {
             route,
             key_checker: Arc::default(),
             releaser: Arc::default(),
+            stranded: Arc::default(),
             has_logged_quiet: AtomicBool::new(false),
             is_closed: watch::channel(false).0,
         })
@@ -75,6 +79,7 @@ impl Session {
             Route::Server(_, subscriber) => subscriber.stop(),
             Route::Quorum(coordinators) => {
                 self.releaser.stop();
+                self.stranded.stop();
                 coordinators.close_idle();
             }
         }

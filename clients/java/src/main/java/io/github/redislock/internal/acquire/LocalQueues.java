@@ -14,6 +14,7 @@ import java.util.concurrent.ConcurrentHashMap;
 final class LocalQueues {
     final QuorumSession quorum;
     final RepeatedReleases repeatedReleases;
+    final StrandedVotes strandedVotes;
 
     private final Map<ByteBuffer, LocalQueue> byKey = new HashMap<>();
     private final Map<Transport, QuorumProber> probers = new ConcurrentHashMap<>();
@@ -21,6 +22,7 @@ final class LocalQueues {
     LocalQueues(QuorumSession quorum) {
         this.quorum = quorum;
         repeatedReleases = new RepeatedReleases(quorum);
+        strandedVotes = new StrandedVotes(quorum);
     }
 
     /** Joins the queue for a key. The future completes at the head of the queue. */

@@ -137,10 +137,14 @@ final class QuorumAcquisition extends Acquisition {
                 attempt.reply,
                 (reply, failure) -> {
                     if (failure != null) {
-                        // An error reply leaves nothing behind, but a probe may have failed the
-                        // attempt.
+                        // A probe may have failed a blocking attempt, which can still be granted.
                         if (isBlocking || result.isDone() || quorum.isUnanswered(failure)) {
                             abandon(attempt, owner, failure, isBlocking);
+                        } else if (Errors.code(failure).equals("NOQUORUM")
+                                && quorum.isTransient(failure)) {
+                            queues.strandedVotes.add(
+                                    Request.release(key, owner, OptionalLong.empty()),
+                                    settings.ttl());
                         }
                         onFailure(failure);
                     } else if (reply == null) {

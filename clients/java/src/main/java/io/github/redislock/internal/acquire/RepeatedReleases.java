@@ -16,16 +16,16 @@ import java.util.concurrent.TimeUnit;
  * release rules that out, so each release is repeated for a fixed time.
  */
 final class RepeatedReleases {
-    private static final long DURATION = TimeUnit.MINUTES.toNanos(2);
-    private static final int MAX_ENTRIES = 1024;
+    static final long DURATION = TimeUnit.MINUTES.toNanos(2);
+    static final int MAX_ENTRIES = 1024;
     private static final int MAX_IN_FLIGHT = 8;
 
     /** Short, since the abandoned waits for one key are granted in turn and their delays add up. */
-    private static final long SHORTEST_PAUSE = TimeUnit.MILLISECONDS.toNanos(500);
+    static final long SHORTEST_PAUSE = TimeUnit.MILLISECONDS.toNanos(500);
 
     private static final long PAUSE_PER_ENTRY = TimeUnit.MILLISECONDS.toNanos(2);
 
-    private record Entry(Request release, long end) {}
+    record Entry(Request release, long end) {}
 
     private final QuorumSession quorum;
     private final Scheduler scheduler;

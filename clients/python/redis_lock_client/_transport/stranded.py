@@ -1,0 +1,62 @@
+"""Releases the attempts that ended in NOQUORUM.
+
+Their coordinator may have lost the nodes after they voted, and then cannot undo the votes. In an
+outage every attempt ends like that, so only one release is in flight, and a failure causes a pause.
+"""
+
+import os
+from collections import deque
+
+from .._protocol.commands import Holder
+from .._runtime.base import Runtime
+from .abandoned import DURATION, MAX_ATTEMPTS, MIN_PAUSE, release_once
+from .coordinators import Coordinators
+
+
+class StrandedVotes:
+    def __init__(self, runtime: Runtime, coordinators: Coordinators) -> None:
+        self._runtime = runtime
+        self._coordinators = coordinators
+        # Each with the time at which its releases end.
+        self._attempts: deque[tuple[float, Holder]] = deque()
+        self._is_running = False
+        self._pid = os.getpid()
+
+    def add(self, holder: Holder) -> None:
+        """A full list takes no more, since the first attempts of an outage have the votes."""
+        with self._runtime.mutex:
+            if len(self._attempts) < MAX_ATTEMPTS:
+                self._attempts.append((self._runtime.now() + min(holder.ttl, DURATION), holder))
+            if not self._is_running:
+                self._schedule(0.0)
+
+    def _schedule(self, pause: float) -> None:
+        with self._runtime.mutex:
+            if self._attempts:
+                self._runtime.call_later(pause, lambda: self._runtime.start(self._run))
+            self._is_running = bool(self._attempts)
+
+    async def _run(self) -> None:
+        try:
+            while holder := self._first():
+                (release,) = await release_once(self._runtime, self._coordinators, [holder])
+                with self._runtime.mutex:
+                    if not self._coordinators.is_final(release):
+                        # The failure may be due to the key, so let the other attempts go first.
+                        self._attempts.rotate(-1)
+                        return
+                    self._attempts.popleft()
+        finally:
+            self._schedule(MIN_PAUSE)
+
+    def _first(self) -> Holder | None:
+        with self._runtime.mutex:
+            if self._pid != os.getpid():
+                # Greenlets survive a fork, and would read replies from the parent's sockets.
+                self._attempts.clear()
+            while self._attempts:
+                end, holder = self._attempts[0]
+                if self._runtime.now() < end:
+                    return holder
+                self._attempts.popleft()
+            return None
