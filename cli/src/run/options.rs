@@ -141,7 +141,11 @@ impl Options {
     }
 
     pub(super) fn lock(&self, waited: Duration) -> Lock {
-        let mut lock = Lock::new(&self.key).failover_timeout(self.failover_timeout);
+        // A coordinator that returns from a network cut can grant a wait after this process has exited. The short first
+        // lease limits for how long that blocks the lock.
+        let mut lock = Lock::new(&self.key)
+            .failover_timeout(self.failover_timeout)
+            .short_first_lease();
         // Set a TTL only if `--ttl` or `--at-least` requires one. Otherwise the client library uses its default, and
         // lowers that to the server's maximum lease if necessary.
         if self.ttl.is_some() || self.lease() > DEFAULT_TTL {

@@ -1,14 +1,67 @@
 //! The subcommands, mainly `run`, during temporary and permanent server outages.
 
+#[allow(clippy::duplicate_mod, reason = "the doctor's tests have it too")]
+#[path = "../../../tests/server/quorum/relay.rs"]
+mod relay;
+
 use crate::support::{
     Expect, Terminal, Wrapper, add_documented_user, has_line, login, redis_lock, redis_lock_at,
     urls, wait_for_waiters,
 };
+use nix::sys::signal::Signal;
 use std::thread;
 use testkit::{Proxy, Quorum, Server, cli, on_servers, wait_until};
 
+/// Starts `run --quorum` behind another holder of `job`, and returns when it waits.
+fn waiting_on_quorum(node: &Server, options: &str) -> Wrapper {
+    assert!(!node.call("LOCK.QACQUIRE job first 600000").is_nil());
+    let mut run = redis_lock(node, &format!("run --quorum {options} job --"));
+    let wrapper = Wrapper::start(&mut run, "echo $LOCK_TOKEN; cat");
+    wait_until("it waits", || node.info_number("lock", "lock_waiters") == 1);
+    wrapper
+}
+
 on_servers! {
     [redis_8_8]
+
+    /// A frozen `run` stands for one that has exited behind a network cut: its coordinator still sees the connection.
+    fn a_wait_on_a_quorum_gets_its_whole_lease_only_if_it_confirms_the_grant(flavour) needs(own_config) {
+        for (options, loses_grant) in [("--at-least 10m", false), ("--ttl 10m --shared", false), ("--ttl 10m", true)] {
+            let quorum = Quorum::start(flavour, 1);
+            let node = &quorum[0];
+            let mut wrapper = waiting_on_quorum(node, options);
+            wrapper.signal(Signal::SIGSTOP);
+            node.call("LOCK.QRELEASE job first");
+            wait_until("the grant", || node.blocked_clients() == 0);
+            assert!(node.call("PTTL job").as_int() <= 5_000, "{options}");
+            if loses_grant {
+                node.call("DEL job");
+            }
+            wrapper.signal(Signal::SIGCONT);
+            wrapper.next_line();
+            assert!(node.call("PTTL job").as_int() > 500_000, "{options}");
+            assert_eq!(wrapper.finish(), Some(0));
+            assert_eq!(node.call("PTTL job").as_int() > 500_000, options.contains("--at-least"), "{options}");
+        }
+    }
+
+    fn slow_nodes_confirm_the_grant_of_a_wait(flavour) needs(own_config) {
+        let quorum = Quorum::start(flavour, 1);
+        let node = &quorum[0];
+        let link = relay::Relay::to(node.port());
+        quorum.set("quorum.nodes", &relay::behind([&link]));
+        let wrapper = waiting_on_quorum(node, "--ttl 10m");
+        link.set_round_trip(1_000);
+        node.call("DEL job");
+        let mut first_token = None;
+        wait_until("the grant", || {
+            let info = node.call("LOCK.INFO job");
+            first_token = (*info.field("state") == *"held").then(|| info.field("token").as_int());
+            first_token.is_some()
+        });
+        assert_eq!(wrapper.next_line().parse().ok(), first_token);
+        assert!(node.call("PTTL job").as_int() > 500_000);
+    }
 
     /// If an outage keeps the server from granting an uncontended lock, `run` reports an error, not a busy lock.
     /// Otherwise `-E 0` would silently skip the job on every machine.

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use redis::{RedisError, RedisResult, Value};
@@ -27,6 +27,10 @@ const SUSPICIOUS_PROBES: usize = 3;
 /// Older ones are left to their release in the background.
 const REMEMBERED_ATTEMPTS: usize = 8;
 
+/// The lease that a wait asks for with `Lock::short_first_lease`. It has to outlast two rounds, the
+/// votes and a `SETTLE`, for each of which slow nodes may take 1.9 s.
+const SHORT_FIRST_LEASE: Duration = Duration::from_secs(5);
+
 enum Outcome {
     Granted(Arc<Lease>),
     Taken,
@@ -42,6 +46,9 @@ pub(crate) struct QuorumAcquisition<'a> {
     deadline: Instant,
     grace: Duration,
     is_endless: bool,
+    has_short_first_lease: bool,
+    /// Whether a short first lease is being extended.
+    is_confirming: Arc<AtomicBool>,
     /// The owners of the last attempts whose replies were lost.
     abandoned: VecDeque<String>,
 }
@@ -54,6 +61,7 @@ impl<'a> QuorumAcquisition<'a> {
         mode: Mode,
         wait: Duration,
         grace: Duration,
+        has_short_first_lease: bool,
     ) -> Self {
         Self {
             session,
@@ -63,11 +71,13 @@ impl<'a> QuorumAcquisition<'a> {
             deadline: Instant::now() + wait.min(MAX_TIME),
             grace: grace.min(MAX_TIME),
             is_endless: wait >= MAX_TIME,
+            has_short_first_lease,
+            is_confirming: Arc::default(),
             abandoned: VecDeque::new(),
         }
     }
 
-    /// Returns within the wait and the grace.
+    /// Returns within the wait and the grace. Confirming a short first lease may add one request.
     pub(crate) async fn run(mut self) -> Result<Arc<Lease>, Error> {
         if matches!(self.mode, Mode::Limit(_)) {
             return Err(Error::Unsupported(
@@ -95,6 +105,7 @@ impl<'a> QuorumAcquisition<'a> {
 
     async fn repeat(&mut self, queue: &LocalQueue, idle: &mut Idle) -> Result<Arc<Lease>, Error> {
         let (route, deadline, grace) = (&self.session.route, self.deadline, self.grace);
+        let is_confirming = self.is_confirming.clone();
         let mut cause = None;
         let outcome = {
             let mut attempts = pin!(async {
@@ -135,7 +146,13 @@ impl<'a> QuorumAcquisition<'a> {
             });
             match timeout_at(deadline, &mut attempts).await {
                 Ok(outcome) => Some(outcome),
-                Err(_) => timeout_while_running(grace, attempts).await,
+                Err(_) => match timeout_while_running(grace, &mut attempts).await {
+                    // The grant came in time, and the extra round must not cost the caller the lock.
+                    None if is_confirming.load(Ordering::Relaxed) => {
+                        timeout_while_running(ATTEMPT_TIMEOUT, attempts).await
+                    }
+                    outcome => outcome,
+                },
             }
         };
         outcome.unwrap_or_else(|| Err(route.explain(&self.holder.key, cause).into()))
@@ -159,6 +176,14 @@ impl<'a> QuorumAcquisition<'a> {
             self.abandoned.truncate(REMEMBERED_ATTEMPTS);
         }
         match decode_quorum_grant(&reply?)? {
+            Some((token, _)) if blocks && self.waits_with_short_lease() => {
+                // If the nodes are too slow for the short lease, the next wait asks for the whole.
+                self.has_short_first_lease = false;
+                self.is_confirming.store(true, Ordering::Relaxed);
+                let lease = attempt.confirm(token).await;
+                self.is_confirming.store(false, Ordering::Relaxed);
+                Ok(Outcome::Granted(lease?))
+            }
             Some((token, validity)) => {
                 let lease = attempt.accept(token, validity, blocks).await?;
                 Ok(Outcome::Granted(lease))
@@ -169,6 +194,10 @@ impl<'a> QuorumAcquisition<'a> {
                 Ok(Outcome::Unclear)
             }
         }
+    }
+
+    fn waits_with_short_lease(&self) -> bool {
+        self.has_short_first_lease && self.holder.settings.ttl > SHORT_FIRST_LEASE
     }
 
     async fn release_abandoned(&mut self) -> RedisResult<()> {
@@ -217,7 +246,11 @@ impl<'a> QuorumAcquisition<'a> {
         } else {
             self.rest().max(Duration::from_millis(1))
         };
-        let command = attempt.holder.acquire_on_quorum(self.mode, Some(block));
+        let mut waiter = attempt.holder.clone();
+        if self.waits_with_short_lease() {
+            waiter.settings.ttl = SHORT_FIRST_LEASE;
+        }
+        let command = waiter.acquire_on_quorum(self.mode, Some(block));
         attempt.begin(index);
         let reply = tokio::select! {
             biased;
@@ -335,31 +368,55 @@ impl<'a> Attempt<'a> {
     /// The validity counts from the request, since a reply can be late. So a wait uses it up, and
     /// a renewal has to start it anew.
     async fn accept(
-        mut self,
+        self,
         token: u64,
         validity: Duration,
         has_waited: bool,
     ) -> RedisResult<Arc<Lease>> {
-        let route = self.session.route.clone();
+        let settings = self.holder.settings;
+        let mut term = Term::confirmed(settings, self.sent, validity.min(settings.ttl), None);
+        if self.sent.elapsed() >= settings.ttl / 3 || settings.is_fixed && has_waited {
+            term = self.renew(token, CALL_TIMEOUT).await?;
+        }
+        self.into_lease(token, term)
+    }
+
+    /// Extends a short first lease to the whole `ttl`. A request gets a quarter of the limit, which
+    /// is then as long as a holder's renewal gets, so the nodes may be just as slow.
+    async fn confirm(self, token: u64) -> RedisResult<Arc<Lease>> {
+        let term = self.renew(token, 4 * ATTEMPT_TIMEOUT).await?;
+        self.into_lease(token, term)
+    }
+
+    /// Retries for `limit`, or for the `ttl` if that is less.
+    async fn renew(&self, token: u64, limit: Duration) -> RedisResult<Term> {
+        let route = &self.session.route;
         let Holder {
             key,
             owner,
             settings,
         } = &self.holder;
-        let mut term = Term::confirmed(*settings, self.sent, validity.min(settings.ttl), None);
-        if self.sent.elapsed() >= settings.ttl / 3 || settings.is_fixed && has_waited {
-            let renew = || route.renew(key, owner, token, settings.ttl);
-            let last = route
-                .retry(key, Lane::Renewal, settings.ttl.min(CALL_TIMEOUT), renew)
-                .await?;
-            let validity = route.decode_renewal(last.reply, settings.ttl)?;
-            term = Term::confirmed(*settings, last.sent, validity.unwrap_or_default(), None);
-        }
+        let renew = || route.renew(key, owner, token, settings.ttl);
+        let last = route
+            .retry(key, Lane::Renewal, settings.ttl.min(limit), renew)
+            .await?;
+        let validity = route.decode_renewal(last.reply, settings.ttl)?;
+        Ok(Term::confirmed(
+            *settings,
+            last.sent,
+            validity.unwrap_or_default(),
+            None,
+        ))
+    }
+
+    fn into_lease(mut self, token: u64, term: Term) -> RedisResult<Arc<Lease>> {
+        let settings = self.holder.settings;
         if term.end <= Instant::now() {
             return Err(slow_link(settings.ttl));
         }
-        let term = term.limited(*settings, Instant::now());
+        let term = term.limited(settings, Instant::now());
         self.is_pending = false;
+        let route = self.session.route.clone();
         Ok(Lease::new(route, self.holder.clone(), token, term))
     }
 

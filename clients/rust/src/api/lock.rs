@@ -28,6 +28,7 @@ pub struct Lock {
     pub(super) failover_timeout: Duration,
     keep: Duration,
     mode: Mode,
+    has_short_first_lease: bool,
 }
 
 impl Lock {
@@ -49,6 +50,7 @@ impl Lock {
             failover_timeout: GRACE,
             keep: Duration::from_secs(10),
             mode: Mode::Exclusive,
+            has_short_first_lease: false,
         }
     }
 
@@ -148,6 +150,16 @@ impl Lock {
     pub fn limit(mut self, limit: u32) -> Self {
         assert!(limit > 0, "limit must be at least 1");
         self.mode = Mode::Limit(limit);
+        self
+    }
+
+    /// Makes a wait over a quorum ask for a short lease, which a renewal extends before the caller
+    /// gets the lock. For `redis-lock run`, which exits too soon to release the waits that it has
+    /// abandoned. It costs a round for each grant after a wait.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn short_first_lease(mut self) -> Self {
+        self.has_short_first_lease = true;
         self
     }
 
@@ -272,6 +284,7 @@ impl Lock {
                         self.mode,
                         wait,
                         self.failover_timeout,
+                        self.has_short_first_lease,
                     );
                     // Boxed, to keep the future of every other call small.
                     Box::pin(acquisition.run()).await
