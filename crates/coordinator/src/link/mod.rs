@@ -40,6 +40,9 @@ const RETRY_AFTER: (u64, u64) = (50_000, 1_000_000);
 
 const TIMED_OUT: &str = "timed out";
 
+/// The reason in the reports on requests that the link has discarded by resetting a stalled connection.
+pub(super) const DISCARDED: &str = "timed out, and the connection was reset";
+
 /// The result of a request to a node.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Sent {
@@ -288,12 +291,20 @@ impl<T: Copy> Link<T> {
                     (true, true) => {
                         // Reset the connection if a `VOTE` is outstanding. Otherwise TCP could deliver the vote long
                         // after a partition has healed. The node may have forgotten by then that the round is over, and
-                        // would grant a hold that nobody releases.
+                        // would grant a hold that nobody releases. The reset also discards pending releases, so the
+                        // reports say so, and the coordinator resends those that have a token.
                         //
-                        // In other cases, close normally so that TCP still delivers pending releases. That matters
-                        // because the coordinator does not resend a release that a majority missed.
+                        // In other cases, close normally so that TCP still delivers pending releases.
                         if open.awaits_vote() {
                             open.socket.transport.reset_on_close();
+                            for (tag, due) in open.take_late() {
+                                self.report_late(
+                                    tag,
+                                    due,
+                                    Sent::Unknown(DISCARDED.to_owned()),
+                                    now,
+                                );
+                            }
                         }
                         self.broke(&ErrorKind::TimedOut.into(), now);
                     }

@@ -236,6 +236,15 @@ impl<T: Copy> Open<T> {
         self.through_last_vote > 0
     }
 
+    /// Takes the tags and deadlines of the overdue requests, so that closing the connection does not report on them.
+    pub(super) fn take_late(&mut self) -> Vec<(T, MonotonicMicros)> {
+        let take = |expected: &mut Expected<T>| match expected {
+            Expected::Late(tag, due) => Some((tag.take()?, *due)),
+            _ => None,
+        };
+        self.expected.iter_mut().filter_map(take).collect()
+    }
+
     /// Whether the oldest outstanding reply is so late that the connection should be closed.
     pub(super) fn is_stalled(&self, now: MonotonicMicros) -> bool {
         match self.expected.front() {
