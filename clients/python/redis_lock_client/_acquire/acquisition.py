@@ -26,6 +26,8 @@ class Acquisition(ABC):
         self.session = session
         # Whether the server has nothing of this call that the caller does not know about.
         self.is_settled = False
+        # Whether the caller's client has been closed, even after this call has ended.
+        self.is_client_closed: Callable[[], bool] = lambda: False
         self._settings = settings
         ttl_ms = settings.ttl_ms
         if settings.follows_limit:

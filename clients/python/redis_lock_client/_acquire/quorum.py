@@ -134,7 +134,8 @@ class QuorumAcquisition(Acquisition):
         owner = b"%s:%s" % (self._owner, random_id().encode())
         self._holder = session.holder(settings.key, owner, self._holder.ttl_ms)
         options = (*settings.mode, b"BLOCK", self._block_ms()) if blocks else settings.mode
-        attempt = self._attempt = Attempt(session, self._holder, options, self._event)
+        attempt = Attempt(session, self._holder, options, self._event, self.is_client_closed)
+        self._attempt = attempt
         request, probe_at = attempt.request, math.inf
         if blocks:
             queue.send(attempt.coordinator, request)

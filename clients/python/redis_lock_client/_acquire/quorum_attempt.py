@@ -1,6 +1,7 @@
 """One LOCK.QACQUIRE. It cannot be sent again, so it has an owner of its own to be undone by."""
 
 import math
+from collections.abc import Callable
 
 from .._protocol.commands import Command, Holder
 from .._protocol.constants import ATTEMPT_TIMEOUT
@@ -18,7 +19,12 @@ PROBE_EXPIRY = 5.0
 
 class Attempt:
     def __init__(
-        self, session: QuorumSession, holder: Holder, options: Command, event: Event
+        self,
+        session: QuorumSession,
+        holder: Holder,
+        options: Command,
+        event: Event,
+        is_client_closed: Callable[[], bool],
     ) -> None:
         command = ("LOCK.QACQUIRE", holder.key, holder.owner, holder.ttl_ms, *options)
         self.request = Request(
@@ -30,6 +36,7 @@ class Attempt:
         self._session = session
         self._holder = holder
         self._event = event
+        self._is_client_closed = is_client_closed
         self._is_abandoned = False
         self._last_release: Request | None = None
         self._probe: Request | None = None
@@ -64,7 +71,7 @@ class Attempt:
                     ATTEMPT_TIMEOUT, lambda: self._release_again(first, has_failed)
                 )
             elif self._lacked_quorum:
-                self._session.stranded.add(self._holder)
+                self._session.stranded.add(self._holder, self._is_client_closed)
 
     @property
     def may_hold(self) -> bool:
@@ -98,7 +105,7 @@ class Attempt:
         # After a cancellation, only the first release shows whether the coordinator is healthy.
         is_healthy = not has_failed and first.has_reply and not first.failures
         if self.may_hold and not is_answered and not is_healthy:
-            self._session.abandoned.add(self._holder)
+            self._session.abandoned.add(self._holder, self._is_client_closed)
 
     def _on_reply(self, _request: Request) -> None:
         with self._session.runtime.mutex:

@@ -16,6 +16,7 @@ class Waiters:
         self._acquisitions: set[Acquisition] = set()
 
     def add(self, acquisition: Acquisition) -> None:
+        acquisition.is_client_closed = lambda: self.is_closed
         self._acquisitions.add(acquisition)
         if self.is_closed:
             acquisition.close()

@@ -6,7 +6,8 @@ has disconnected. No reply rules out such a grant, so the releases go on for a f
 
 import os
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 
 from .._protocol.commands import Holder
 from .._protocol.constants import ATTEMPT_TIMEOUT
@@ -24,19 +25,31 @@ MIN_PAUSE = 0.5
 PAUSE_PER_ATTEMPT = 0.002
 
 
+@dataclass(frozen=True, slots=True)
+class Entry:
+    holder: Holder
+    # When its releases end.
+    end: float
+    # Quorums with equal settings share a session, and closing one ends only its own releases.
+    is_client_closed: Callable[[], bool]
+
+    def is_wanted(self, now: float) -> bool:
+        return now < self.end and not self.is_client_closed()
+
+
 class AbandonedAttempts:
     def __init__(self, runtime: Runtime, coordinators: Coordinators) -> None:
         self._runtime = runtime
         self._coordinators = coordinators
-        # Each with the time at which its releases end, the oldest first.
-        self._attempts: deque[tuple[float, Holder]] = deque(maxlen=MAX_ATTEMPTS)
+        # The oldest first.
+        self._attempts: deque[Entry] = deque(maxlen=MAX_ATTEMPTS)
         self._is_running = False
         self._pid = os.getpid()
 
-    def add(self, holder: Holder) -> None:
+    def add(self, holder: Holder, is_client_closed: Callable[[], bool] = lambda: False) -> None:
         """The owner must be unique to the attempt, since the releases carry no token."""
         with self._runtime.mutex:
-            self._attempts.append((self._runtime.now() + DURATION, holder))
+            self._attempts.append(Entry(holder, self._runtime.now() + DURATION, is_client_closed))
             if not self._is_running:
                 self._schedule_round()
 
@@ -50,16 +63,16 @@ class AbandonedAttempts:
     async def _run_round(self) -> None:
         try:
             with self._runtime.mutex:
-                while self._attempts and self._attempts[0][0] <= self._runtime.now():
-                    self._attempts.popleft()
-                attempts = list(self._attempts)
+                now = self._runtime.now()
+                attempts = [each for each in self._attempts if each.is_wanted(now)]
+                self._attempts = deque(attempts, MAX_ATTEMPTS)
             for start in range(0, len(attempts), BATCH_SIZE):
                 if self._pid != os.getpid():
                     # Greenlets survive a fork, and would read replies from the parent's sockets.
                     self._attempts.clear()
                     return
                 batch, now = attempts[start : start + BATCH_SIZE], self._runtime.now()
-                holders = [holder for end, holder in batch if now < end]
+                holders = [each.holder for each in batch if each.is_wanted(now)]
                 await release_once(self._runtime, self._coordinators, holders)
         finally:
             self._schedule_round()

@@ -6,10 +6,11 @@ outage every attempt ends like that, so only one release is in flight, and a fai
 
 import os
 from collections import deque
+from collections.abc import Callable
 
 from .._protocol.commands import Holder
 from .._runtime.base import Runtime
-from .abandoned import DURATION, MAX_ATTEMPTS, MIN_PAUSE, release_once
+from .abandoned import DURATION, MAX_ATTEMPTS, MIN_PAUSE, Entry, release_once
 from .coordinators import Coordinators
 
 
@@ -17,16 +18,16 @@ class StrandedVotes:
     def __init__(self, runtime: Runtime, coordinators: Coordinators) -> None:
         self._runtime = runtime
         self._coordinators = coordinators
-        # Each with the time at which its releases end.
-        self._attempts: deque[tuple[float, Holder]] = deque()
+        self._attempts: deque[Entry] = deque()
         self._is_running = False
         self._pid = os.getpid()
 
-    def add(self, holder: Holder) -> None:
+    def add(self, holder: Holder, is_client_closed: Callable[[], bool]) -> None:
         """A full list takes no more, since the first attempts of an outage have the votes."""
         with self._runtime.mutex:
             if len(self._attempts) < MAX_ATTEMPTS:
-                self._attempts.append((self._runtime.now() + min(holder.ttl, DURATION), holder))
+                end = self._runtime.now() + min(holder.ttl, DURATION)
+                self._attempts.append(Entry(holder, end, is_client_closed))
             if not self._is_running:
                 self._schedule(0.0)
 
@@ -55,8 +56,7 @@ class StrandedVotes:
                 # Greenlets survive a fork, and would read replies from the parent's sockets.
                 self._attempts.clear()
             while self._attempts:
-                end, holder = self._attempts[0]
-                if self._runtime.now() < end:
-                    return holder
+                if self._attempts[0].is_wanted(self._runtime.now()):
+                    return self._attempts[0].holder
                 self._attempts.popleft()
             return None
