@@ -1,5 +1,13 @@
 import { cannotServe, type Holder, type Reply } from "../protocol/protocol.js";
-import { DURATION, type Entry, isWanted, MAX_ATTEMPTS, MIN_PAUSE, pause, release } from "./abandoned.js";
+import {
+  DURATION,
+  type Entry,
+  isWanted,
+  MAX_ATTEMPTS,
+  MIN_PAUSE,
+  pause,
+  release,
+} from "./abandoned.js";
 import type { Session } from "./session.js";
 
 /**

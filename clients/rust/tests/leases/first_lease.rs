@@ -14,7 +14,7 @@ use crate::{Error, Lock, LockGuard, Locks};
 fn start(lock: Lock) -> (Server, JoinHandle<Result<LockGuard, Error>>) {
     let server = Server::default();
     locked(&server.0).rules = vec![
-        json!({"request": "LOCK.QINFO k", "reply": ["state", "held", "owners", ["other", 1]]}),
+        json!({"request": "LOCK.QINFO k"}),
         json!({"request": "LOCK.QRELEASE .*", "reply": -1}),
     ];
     let locks = Locks::with(Session::quorum(Coordinators::new([server.clone()])));
@@ -54,7 +54,9 @@ async fn after_a_lost_first_lease_the_wait_asks_for_the_whole() {
     serve(&server, wait, 0, json!([7, 100])).await;
     serve(&server, "LOCK.QRENEW k o:id2 30000 TOKEN 7", 0, json!(0)).await;
     serve(&server, "LOCK.QACQUIRE k o:id3 30000", 0, Json::Null).await;
-    let wait = "LOCK.QACQUIRE k o:id4 30000 BLOCK 0";
+    // The call releases its own attempt before it believes nil.
+    serve(&server, "LOCK.QACQUIRE k o:id4 30000", 0, Json::Null).await;
+    let wait = "LOCK.QACQUIRE k o:id5 30000 BLOCK 0";
     serve(&server, wait, 0, json!([9, 29000])).await;
     assert_eq!(call.await.unwrap().unwrap().token(), 9);
 }
