@@ -37,6 +37,8 @@ pub(super) struct Cleanup {
 pub(super) struct Backlog {
     /// Messages whose first try has timed out. Their replies may still arrive, so they are not resent yet.
     pub(super) overdue: HashMap<RoundId, Cleanup>,
+    /// Releases with a token whose replies are overdue. They are resent only if the link discards them.
+    pub(super) overdue_releases: HashMap<RoundId, Cleanup>,
     /// Messages that wait to be resent, earliest grant first.
     queued: BTreeMap<(Token, RoundId), Cleanup>,
     /// Messages that have been resent and await a reply.

@@ -7,7 +7,7 @@
 
 use super::backlog::{Backlog, Cleanup};
 use super::{Coordinator, LogLine, Purpose, RoundId, Running, Tag, Task};
-use crate::link::{Outbound, Report, Sent};
+use crate::link::{DISCARDED, Outbound, Report, Sent};
 use crate::requests::{command_of, rejects_request};
 use lock::time::MonotonicMicros;
 use quorum::round::{Message, Outcome};
@@ -45,6 +45,9 @@ impl Coordinator {
         match tag.purpose {
             Purpose::Round(message @ Message::Unvote { .. }) => {
                 self.track_unvote(tag, message, Delivery::of(report), now);
+            }
+            Purpose::Round(message @ Message::Release { token: Some(_) }) => {
+                self.track_release(tag, message, report, now);
             }
             Purpose::Resent => self.track_resent(tag, Delivery::of(report)),
             _ => {}
@@ -131,6 +134,23 @@ impl Coordinator {
             } else {
                 backlog.push(cleanup);
             }
+        }
+    }
+
+    /// Queues a release that the link has discarded by resetting its connection, even if a majority missed it. TCP
+    /// would have delivered it after a normal close, so the client has to expect that it takes effect late.
+    fn track_release(&mut self, tag: Tag, message: Message, report: &Report, now: MonotonicMicros) {
+        if let Report::Overdue(_) = report {
+            if let Some(cleanup) = self.cleanup_of(tag.round, message, now)
+                && let Some(backlog) = self.backlogs.get_mut(tag.node)
+            {
+                backlog.overdue_releases.insert(tag.round, cleanup);
+            }
+        } else if let Some(backlog) = self.backlogs.get_mut(tag.node)
+            && let Some(cleanup) = backlog.overdue_releases.remove(&tag.round)
+            && matches!(report, Report::Late(Sent::Unknown(reason), _) if reason == DISCARDED)
+        {
+            backlog.push(cleanup);
         }
     }
 

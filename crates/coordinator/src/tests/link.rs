@@ -1,6 +1,6 @@
 //! Tests of [`Link`] over real sockets, with the test acting as the node.
 
-use crate::link::{Host, Link, Login, Outbound, Report, Sent};
+use crate::link::{DISCARDED, Host, Link, Login, Outbound, Report, Sent};
 use lock::time::MonotonicMicros;
 use quorum::latency::LONGEST_WAIT;
 use quorum::settings::{Address, Settings};
@@ -418,6 +418,9 @@ fn a_stalled_connection_is_reset_only_if_a_vote_is_outstanding() {
             read => Some(read.map(drop).map_err(|error| error.kind())),
         });
         assert_eq!(closed, expected, "{messages:?}");
+        let reason = expected.map_or(DISCARDED, |()| "timed out");
+        let report = Report::Late(Sent::Unknown(reason.to_owned()), TIMEOUT + 10_000_000);
+        assert_eq!(play.late, [(2, report.clone()), (3, report)]);
     }
 }
 

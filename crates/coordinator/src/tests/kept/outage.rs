@@ -236,3 +236,24 @@ fn a_release_that_a_majority_missed_is_not_resent() -> Verdict {
     assert_eq!(acquire(&mut world, &keys), Err(BLOCKED));
     Ok(())
 }
+
+/// The reset of a stalled connection discards a release that TCP would have delivered, so the coordinator resends it,
+/// although a majority missed it. A release without a token could end the owner's next hold.
+#[test]
+fn a_release_that_a_reset_discarded_is_resent_only_by_its_token() -> Verdict {
+    for (sends_tokens, expected) in [(true, Ok(())), (false, Err(BLOCKED))] {
+        let keys = keys("order", 2);
+        let mut world = World::new(3, TTL, 0);
+        world.releases_with_token = sends_tokens;
+        acquire(&mut world, &keys)?;
+        world.servers[0].is_frozen = true;
+        world.servers[1].is_frozen = true;
+        release(&mut world, &keys)?;
+        world.pass(10_000)?;
+        world.heal_after_reset(0);
+        world.heal_after_reset(1);
+        world.pass(2_000)?;
+        assert_eq!(acquire(&mut world, &keys), expected);
+    }
+    Ok(())
+}

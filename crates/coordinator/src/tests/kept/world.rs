@@ -3,7 +3,7 @@
 
 use super::server::{Command, Output, Server};
 use crate::coordinator::{Coordinator, Finished, Job, LogLine, Number, Tag, Task};
-use crate::link::{Report, Sent};
+use crate::link::{DISCARDED, Report, Sent};
 use lock::engine::Timeout;
 use lock::fence::Token;
 use lock::lease::Ttl;
@@ -220,12 +220,21 @@ impl World {
         }
     }
 
+    /// Resets the connections to a node that was cut off, which is simulated as frozen, and ends the cut.
+    pub(super) fn heal_after_reset(&mut self, node: usize) {
+        self.close_links(node, DISCARDED);
+        self.servers[node].is_frozen = false;
+    }
+
     fn disconnect(&mut self, node: usize) {
+        self.close_links(node, "reset");
+    }
+
+    fn close_links(&mut self, node: usize, reason: &str) {
         self.servers[node].disconnect();
         let (now, monotonic) = (self.now, self.clocks().monotonic);
         for (coordinator, links) in &mut self.coordinators {
-            while let Some((tag, report)) = links[node].replied(Sent::Unknown("reset".into()), now)
-            {
+            while let Some((tag, report)) = links[node].replied(Sent::Unknown(reason.into()), now) {
                 coordinator.reported(tag, report, monotonic);
             }
         }
