@@ -1,10 +1,12 @@
 """One LOCK.QACQUIRE. It cannot be sent again, so it has an owner of its own to be undone by."""
 
 import math
+from collections.abc import Callable
 
 from .._protocol.commands import Command, Holder
 from .._protocol.constants import ATTEMPT_TIMEOUT
 from .._protocol.info import decode_info, text_of
+from .._protocol.replies import code_of
 from .._protocol.request import Priority, Request
 from .._runtime.base import Event
 from .._transport.session import QuorumSession
@@ -17,7 +19,12 @@ PROBE_EXPIRY = 5.0
 
 class Attempt:
     def __init__(
-        self, session: QuorumSession, holder: Holder, options: Command, event: Event
+        self,
+        session: QuorumSession,
+        holder: Holder,
+        options: Command,
+        event: Event,
+        is_client_closed: Callable[[], bool],
     ) -> None:
         command = ("LOCK.QACQUIRE", holder.key, holder.owner, holder.ttl_ms, *options)
         self.request = Request(
@@ -29,6 +36,7 @@ class Attempt:
         self._session = session
         self._holder = holder
         self._event = event
+        self._is_client_closed = is_client_closed
         self._is_abandoned = False
         self._last_release: Request | None = None
         self._probe: Request | None = None
@@ -62,6 +70,8 @@ class Attempt:
                 self._session.runtime.call_later(
                     ATTEMPT_TIMEOUT, lambda: self._release_again(first, has_failed)
                 )
+            elif self._lacked_quorum:
+                self._session.stranded.add(self._holder, self._is_client_closed)
 
     @property
     def may_hold(self) -> bool:
@@ -70,6 +80,13 @@ class Attempt:
             request.reply is None or self._session.library.is_reply(request.reply)
         )
         return request.sent > 0 and not is_refusal
+
+    @property
+    def _lacked_quorum(self) -> bool:
+        reply, library = self.request.reply, self._session.library
+        if not isinstance(reply, Exception):
+            return False
+        return code_of(reply) == "NOQUORUM" and library.is_transient(reply)
 
     def release(self) -> Request:
         holder, expires = self._holder, self._session.runtime.now() + self._holder.ttl
@@ -88,7 +105,7 @@ class Attempt:
         # After a cancellation, only the first release shows whether the coordinator is healthy.
         is_healthy = not has_failed and first.has_reply and not first.failures
         if self.may_hold and not is_answered and not is_healthy:
-            self._session.abandoned.add(self._holder)
+            self._session.abandoned.add(self._holder, self._is_client_closed)
 
     def _on_reply(self, _request: Request) -> None:
         with self._session.runtime.mutex:
