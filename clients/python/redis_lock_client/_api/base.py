@@ -1,6 +1,8 @@
 """What `Lock` and `AsyncLock` have in common: their settings, and the steps of each call."""
 
+import copy
 import dataclasses
+from collections.abc import Callable
 from datetime import timedelta
 from typing import ClassVar, TypeVar
 
@@ -10,6 +12,7 @@ from .._adapter.quorum import Quorum
 from .._errors import Deadlock, LockBusy, logger
 from .._lease import handles
 from .._lease.lease import Lease
+from .._protocol.commands import Name
 from .._protocol.replies import describe
 from .._protocol.settings import (
     DEFAULT_KEEP,
@@ -32,6 +35,7 @@ from .._transport.session import QuorumSession, ServerSession, SessionSource, se
 from .callers import asking_caller
 from .entry import Entry
 from .holds import Hold, Holds
+from .key_functions import ONLY_DECORATOR, PLACEHOLDER, NoHolds, check_key_function
 from .scopes import Owner, scope_of
 
 Self = TypeVar("Self", bound="BaseLock")
@@ -43,7 +47,7 @@ class BaseLock:
     def __init__(
         self,
         client: Client | Quorum,
-        key: str | bytes,
+        key: str | bytes | Callable[..., str | bytes],
         *,
         ttl: float | timedelta = DEFAULT_TTL,
         wait: float | timedelta | None = None,
@@ -65,6 +69,10 @@ class BaseLock:
             library_of(client, self._runtime.is_async)
         # Programs make a lock object for each use, so defaults skip their checks.
         ttl_ms = DEFAULT_TTL_MS if ttl is DEFAULT_TTL else check_milliseconds("ttl", ttl)
+        self._key_function: Callable[..., str | bytes] | None = None
+        if callable(key) and not isinstance(key, Name):
+            check_key_function(key)
+            self._key_function, key = key, PLACEHOLDER
         self._client = client
         self._waiters = waiters_of(client)
         self._settings = Settings(
@@ -83,7 +91,9 @@ class BaseLock:
         )
         if hold_at_most is not None:
             limit_hold(self._settings, hold_at_most)
-        self._holds = Holds(self._runtime, self._settings)
+        self._holds = (Holds if self._key_function is None else NoHolds)(
+            self._runtime, self._settings
+        )
         self._has_exported = False
 
     @property
@@ -112,7 +122,24 @@ class BaseLock:
     def _lease(self) -> Lease:
         return self._holds.first(self._holds.visible()).lease
 
+    def _for_call(self: Self, arguments: tuple[object, ...], keywords: dict[str, object]) -> Self:
+        """The lock for one call of a decorated function."""
+        if self._key_function is None:
+            return self
+        key = self._key_function(*arguments, **keywords)
+        return self._with_key(check_name("the result of the key's function", key))
+
+    def _with_key(self: Self, key: Name) -> Self:
+        # A copy, since the constructor of a subclass may take other arguments.
+        lock = copy.copy(self)
+        lock._key_function = None
+        lock._settings = dataclasses.replace(self._settings, key=key)
+        lock._holds = Holds(self._runtime, lock._settings)
+        return lock
+
     def _session(self) -> ServerSession | QuorumSession:
+        if self._key_function is not None:
+            raise TypeError(ONLY_DECORATOR)
         return session_of(self._client, self._runtime)
 
     async def _try_acquire(self, wait: float | timedelta | None) -> bool:

@@ -9,6 +9,8 @@ from typing import Any, ParamSpec
 from .._runtime.base import T
 
 P = ParamSpec("P")
+# Returns the lock for a call with these positional and keyword arguments.
+LockFor = Callable[[tuple[object, ...], dict[str, object]], T]
 
 ASYNC = "Lock cannot decorate an async function: use AsyncLock"
 GENERATOR = (
@@ -18,13 +20,13 @@ LAZY_RESULTS = (Generator, AsyncGenerator, AbstractContextManager, AbstractAsync
 
 
 def locked(
-    lock: "AbstractContextManager[object, None]", function: Callable[P, T]
+    lock_for: "LockFor[AbstractContextManager[object, None]]", function: Callable[P, T]
 ) -> Callable[P, T]:
     _check_blocking(function)
 
     @functools.wraps(function)
     def wrapper(*arguments: P.args, **keywords: P.kwargs) -> T:
-        with lock:
+        with lock_for(arguments, keywords):
             result = function(*arguments, **keywords)
             _check_result(function, result)
             return result
@@ -33,13 +35,14 @@ def locked(
 
 
 def locked_async(
-    lock: "AbstractAsyncContextManager[object, None]", function: Callable[P, Awaitable[T]]
+    lock_for: "LockFor[AbstractAsyncContextManager[object, None]]",
+    function: Callable[P, Awaitable[T]],
 ) -> Callable[P, Coroutine[Any, Any, T]]:
     _check_async(function)
 
     @functools.wraps(function)
     async def wrapper(*arguments: P.args, **keywords: P.kwargs) -> T:
-        async with lock:
+        async with lock_for(arguments, keywords):
             return await function(*arguments, **keywords)
 
     return wrapper

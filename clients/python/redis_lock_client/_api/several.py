@@ -1,10 +1,11 @@
 """What `MultiLock` and `AsyncMultiLock` have in common: single locks, taken in one order."""
 
+import copy
 import dataclasses
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
-from typing import Any, ClassVar, NoReturn
+from typing import Any, ClassVar, NoReturn, TypeVar
 
 from .._adapter.library import Client
 from .._adapter.quorum import Quorum
@@ -15,10 +16,12 @@ from .._protocol.settings import DEFAULT_KEEP, DEFAULT_TTL, check_name, check_tr
 from .base import BaseLock, warn_of_late_release
 from .entry import Entry
 from .holds import Hold
+from .key_functions import PLACEHOLDER
 from .scopes import Owner
 
 # The hold of each key, in the order of the keys.
 Held = list[tuple[BaseLock, Hold]]
+Self = TypeVar("Self", bound="BaseMultiLock")
 
 
 class BaseMultiLock:
@@ -27,7 +30,7 @@ class BaseMultiLock:
     def __init__(
         self,
         client: Client | Quorum,
-        keys: Iterable[str | bytes],
+        keys: Iterable[str | bytes] | Callable[..., Iterable[str | bytes]],
         *,
         ttl: float | timedelta = DEFAULT_TTL,
         wait: float | timedelta | None = None,
@@ -41,6 +44,28 @@ class BaseMultiLock:
                 f"{type(self).__name__} has no setting {', '.join(refused)}: it is exclusive and"
                 " renewed, and takes only ttl, wait, keep, owner and failover_timeout"
             )
+
+        def lock_of(key: Any) -> BaseLock:
+            return self._lock_class(
+                client,
+                key,
+                ttl=ttl,
+                wait=wait,
+                keep=keep,
+                owner=owner,
+                failover_timeout=failover_timeout,
+            )
+
+        self._keys_function: Callable[..., object] | None = None
+        # The class of an enum is both.
+        if callable(keys) and not isinstance(keys, Iterable):
+            self._keys_function = keys
+            # This lock checks the settings, and refuses every use but that as a decorator.
+            self._set_locks([PLACEHOLDER], lambda _: lock_of(keys))
+        else:
+            self._set_locks(keys, lock_of)
+
+    def _set_locks(self, keys: object, lock_of: Callable[[Any], BaseLock]) -> None:
         if isinstance(keys, Name) or not isinstance(keys, Iterable):
             raise TypeError(f"keys must be a list of keys, not {keys!r}")
         names: dict[Any, bytes] = {}
@@ -49,21 +74,19 @@ class BaseMultiLock:
             names[encoded if isinstance(key, (bytearray, memoryview)) else key] = encoded
         if not names:
             raise ValueError("keys must have at least one key")
-        locks = {
-            encoded: self._lock_class(
-                client,
-                name,
-                ttl=ttl,
-                wait=wait,
-                keep=keep,
-                owner=owner,
-                failover_timeout=failover_timeout,
-            )
-            for name, encoded in names.items()
-        }
+        locks = {encoded: lock_of(name) for name, encoded in names.items()}
         self._by_name = {name: locks[encoded] for name, encoded in names.items()}
         self._locks = [locks[encoded] for encoded in sorted(locks)]
         self._settings = self._locks[0]._settings
+
+    def _for_call(self: Self, arguments: tuple[object, ...], keywords: dict[str, object]) -> Self:
+        """The lock for one call of a decorated function."""
+        if self._keys_function is None:
+            return self
+        lock = copy.copy(self)
+        lock._keys_function = None
+        lock._set_locks(self._keys_function(*arguments, **keywords), self._locks[0]._with_key)
+        return lock
 
     @property
     def tokens(self) -> dict[str | bytes, int]:

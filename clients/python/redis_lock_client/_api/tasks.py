@@ -78,7 +78,7 @@ class AsyncLock(BaseLock):
 
     def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
         """As a decorator, runs each call of an async function under the lock."""
-        return decorators.locked_async(self, function)
+        return decorators.locked_async(self._for_call, function)
 
     async def __aenter__(self: Self) -> Self:
         task = asyncio.current_task()
@@ -119,7 +119,7 @@ class AsyncMultiLock(BaseMultiLock):
 
     def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
         """As a decorator, runs each call of an async function under the lock."""
-        return decorators.locked_async(self, function)
+        return decorators.locked_async(self._for_call, function)
 
     async def __aenter__(self: MultiSelf) -> MultiSelf:
         task = asyncio.current_task()

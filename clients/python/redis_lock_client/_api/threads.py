@@ -35,6 +35,11 @@ class Lock(BaseLock):
     keeps a place in the queue that nobody asks for. `owner` names the holder to operators; one that
     waits for itself, also by way of others, gets `Deadlock`.
 
+    As a decorator, the lock can have a function as its key. That gets the arguments of each call:
+
+        @Lock(client, lambda item, count=1: f"stock:{item}")
+        def sell(item, count=1): ...
+
     `shared` holds the lock together with other readers; writers leave it out. `limit` is how many
     can hold the lock at once, as with a semaphore. Use the same number everywhere.
 
@@ -98,7 +103,7 @@ class Lock(BaseLock):
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
         """As a decorator, runs each call of a function under the lock."""
-        return decorators.locked(self, function)
+        return decorators.locked(self._for_call, function)
 
     def __enter__(self: Self) -> Self:
         self._acquire_interruptibly(self._enter())
@@ -141,7 +146,8 @@ class MultiLock(BaseMultiLock):
             transfer(4, 9, fences=lock.tokens)
 
     The keys are acquired one by one in the order of their bytes, so two such calls cannot deadlock.
-    The loss of one key is the loss of all. The settings are those of `Lock`.
+    The loss of one key is the loss of all. The settings are those of `Lock`. As a decorator, it
+    can have a function that returns the keys for the arguments of each call.
     """
 
     _lock_class = Lock
@@ -161,7 +167,7 @@ class MultiLock(BaseMultiLock):
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
         """As a decorator, runs each call of a function under the lock."""
-        return decorators.locked(self, function)
+        return decorators.locked(self._for_call, function)
 
     def __enter__(self: MultiSelf) -> MultiSelf:
         self._acquire_interruptibly(self._acquire(self._settings.wait, is_block=True))
