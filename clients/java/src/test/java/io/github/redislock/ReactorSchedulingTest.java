@@ -25,6 +25,7 @@ import reactor.core.scheduler.Scheduler;
 import reactor.core.scheduler.Schedulers;
 
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.BlockingQueue;
@@ -251,6 +252,50 @@ class ReactorSchedulingTest {
         assertTrue(interrupted.get());
     }
 
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void aSubscriberThatCancelsItsOwnFluxIsNotInterrupted(boolean usesTake) throws Exception {
+        CompletableFuture<Void> cancelled = new CompletableFuture<>();
+        CompletableFuture<Thread> starter = new CompletableFuture<>();
+        Scheduler real = Schedulers.newSingle("work", true);
+        // The call that schedules the work returns only after the subscriber has cancelled.
+        useAsBoundedElastic(
+                new Scheduler() {
+                    @Override
+                    public Disposable schedule(Runnable task) {
+                        Disposable scheduled = real.schedule(task);
+                        if (starter.complete(Thread.currentThread())) {
+                            cancelled.join();
+                        }
+                        return scheduled;
+                    }
+
+                    @Override
+                    public Worker createWorker() {
+                        return real.createWorker();
+                    }
+
+                    @Override
+                    public void dispose() {
+                        real.dispose();
+                    }
+                });
+        Flux<Integer> rows = reactor.flux("k", held -> Flux.range(1, 5));
+        CompletableFuture<Boolean> interrupted =
+                (usesTake ? rows.take(1).last() : rows.next())
+                        .map(row -> isInterruptedAwaiting(end))
+                        .toFuture();
+        waitUntil("the subscriber blocks", hasStarted::get);
+        cancelled.complete(null);
+        waitUntil(
+                "that call has returned",
+                () -> !Arrays.toString(starter.get().getStackTrace()).contains("ElasticStart"));
+        end.complete(null);
+
+        assertFalse(interrupted.get());
+        waitUntil("the lock is free", () -> memory.heldKeys().isEmpty());
+    }
+
     @Test
     void writesInsideTheWorkOfAFluxAllRunUnderTheLock() {
         Mono<Boolean> write =
@@ -286,12 +331,16 @@ class ReactorSchedulingTest {
     }
 
     private static void replaceBoundedElastic(Executor executor) {
+        useAsBoundedElastic(Schedulers.fromExecutor(executor));
+    }
+
+    private static void useAsBoundedElastic(Scheduler scheduler) {
         Schedulers.setFactory(
                 new Schedulers.Factory() {
                     @Override
                     public Scheduler newBoundedElastic(
                             int threads, int queued, ThreadFactory factory, int idleSeconds) {
-                        return Schedulers.fromExecutor(executor);
+                        return scheduler;
                     }
                 });
     }

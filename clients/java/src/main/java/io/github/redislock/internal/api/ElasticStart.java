@@ -47,6 +47,9 @@ public final class ElasticStart {
 
     private boolean isStopped;
 
+    /** Whether {@link #interrupt()} has been called. Only its first call counts. */
+    private boolean isInterruptDecided;
+
     /**
      * Serves one subscription. Cancelling it, as a loss does, interrupts work that blocks in its
      * subscription. If that thread is in the subscriber's {@code onNext}, the interrupt follows it.
@@ -67,9 +70,17 @@ public final class ElasticStart {
                 .transform(Operators.<T, T>lift((source, subscriber) -> new Emitter<>(subscriber)));
     }
 
-    /** Interrupts the work's thread even in the subscriber's {@code onNext}. */
-    public void interrupt() {
-        tasks.dispose();
+    /**
+     * Interrupts the work's thread even in the subscriber's {@code onNext}, unless that thread is
+     * the caller, as with {@code next()} or {@code take}.
+     */
+    public synchronized void interrupt() {
+        // The runner must not dispose of the tasks either: if its own task is added only after
+        // that, the thread that adds it disposes of it, which is an interrupt.
+        if (!isInterruptDecided && !Thread.currentThread().equals(runner)) {
+            tasks.dispose();
+        }
+        isInterruptDecided = true;
     }
 
     private synchronized void stop() {
@@ -88,7 +99,7 @@ public final class ElasticStart {
 
     private synchronized void endEmitting() {
         isEmitting = false;
-        if (isStopped && !tasks.isDisposed()) {
+        if (isStopped && !isInterruptDecided) {
             // Reactor does not interrupt a task that disposes itself.
             Thread.currentThread().interrupt();
         }
