@@ -429,7 +429,7 @@ public final class RedisLock implements Lock {
         }
     }
 
-    private boolean enterInterruptibly(long wait) throws InterruptedException {
+    boolean enterInterruptibly(long wait) throws InterruptedException {
         if (Thread.interrupted()) {
             throw new InterruptedException();
         }

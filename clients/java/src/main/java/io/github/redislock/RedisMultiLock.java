@@ -264,7 +264,7 @@ public final class RedisMultiLock implements Lock {
         return locks.acquirer.session.scheduler();
     }
 
-    private boolean enterInterruptibly(long wait) throws InterruptedException {
+    boolean enterInterruptibly(long wait) throws InterruptedException {
         if (Thread.interrupted()) {
             throw new InterruptedException();
         }

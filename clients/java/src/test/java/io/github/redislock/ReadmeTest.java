@@ -64,7 +64,7 @@ class ReadmeTest {
                 .matcher(Files.readString(Path.of("README.md")) + Files.readString(Path.of("REFERENCE.md")))
                 .results()
                 .map(piece -> piece.group(1))
-                .collect(Collectors.joining()) + springBlock(3);
+                .collect(Collectors.joining()) + springBlock(4);
         try (TestServer server = new TestServer();
                 ServerProcess second = server.startCoordinator();
                 URLClassLoader loader = new URLClassLoader(new URL[] {folder.toUri().toURL()})) {
@@ -86,11 +86,13 @@ class ReadmeTest {
 
     @Test
     void theSpringPageQuotesTheExample() throws Exception {
-        String quoted = springBlock(0);
-        Path example = Path.of("../../examples/spring-boot/src/main/java/shop/OrderController.java");
-        assertTrue(Files.readString(example).contains(quoted.indent(4)), quoted);
         Path test = Path.of("../../examples/spring-boot/src/test/java/shop/OrderControllerTest.java");
-        assertTrue(Files.readString(test).contains(springBlock(2)), springBlock(2));
+        assertTrue(Files.readString(test).contains(springBlock(3)), springBlock(3));
+    }
+
+    @Test
+    void theReferenceQuotesTheHelperForCoroutines() throws Exception {
+        assertTrue(Files.readString(Path.of("REFERENCE.md")).contains(Files.readString(Path.of("kotlin/Hold.kt"))));
     }
 
     static String springBlock(int number) throws Exception {

@@ -87,7 +87,15 @@ class StructureTest {
         assertNone(
                 use ->
                         use.used.matches("java\\.lang\\.reflect\\.(Field|Method)|.*ReflectionUtils")
-                                && !use.user.startsWith("internal.adapter.PrivateName"));
+                                && !use.user.startsWith("internal.adapter.PrivateName")
+                                && !readsAnAnnotatedMethod(use));
+    }
+
+    /** {@code @WithLock} looks at the application's methods, and not at those of a library. */
+    private static boolean readsAnAnnotatedMethod(Use use) {
+        return !use.used.endsWith(".Field")
+                && (use.user.startsWith("internal.api.annotation.")
+                        || use.user.equals("WithLockAdvisor"));
     }
 
     /**

@@ -42,7 +42,7 @@ class WebFluxPageTest {
     @Test
     void thePageShowsThisCode() throws Exception {
         Path source = Path.of("src/test/java/io/github/redislock/WebFluxPageTest.java");
-        String shown = ReadmeTest.springBlock(1).replaceAll("\\s", "");
+        String shown = ReadmeTest.springBlock(2).replaceAll("\\s", "");
         assertTrue(Files.readString(source).replaceAll("\\s", "").contains(shown), shown);
     }
 

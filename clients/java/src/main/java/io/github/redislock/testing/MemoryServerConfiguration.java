@@ -4,6 +4,7 @@ import io.github.redislock.ReactorLocksAutoConfiguration;
 import io.github.redislock.RedisConnector;
 import io.github.redislock.RedisLocks;
 import io.github.redislock.ShedLockAutoConfiguration;
+import io.github.redislock.WithLockAutoConfiguration;
 
 import org.springframework.beans.factory.config.BeanFactoryPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
@@ -20,9 +21,13 @@ import java.util.stream.Stream;
  * application's: {@code @Import(MemoryServerConfiguration.class)}.
  *
  * <p>It is no {@code @Configuration}, so that no component scan finds it. It brings ShedLock's
- * provider and {@code ReactorLocks} along, because test slices leave those out.
+ * provider, {@code ReactorLocks} and {@code @WithLock} along, because test slices leave those out.
  */
-@ImportAutoConfiguration({ShedLockAutoConfiguration.class, ReactorLocksAutoConfiguration.class})
+@ImportAutoConfiguration({
+    ShedLockAutoConfiguration.class,
+    ReactorLocksAutoConfiguration.class,
+    WithLockAutoConfiguration.class
+})
 public class MemoryServerConfiguration {
     private static final String SERVER = "io.github.redislock.memoryServer";
     private static final String LOCKS = "io.github.redislock.memoryLocks";

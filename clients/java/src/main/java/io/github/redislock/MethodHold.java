@@ -1,0 +1,104 @@
+package io.github.redislock;
+
+import io.github.redislock.internal.api.annotation.LockedMethod;
+import io.github.redislock.internal.lease.Lease;
+import io.github.redislock.internal.transport.Caller;
+
+import org.aopalliance.intercept.MethodInvocation;
+
+import java.util.Collections;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.locks.Lock;
+
+/** The lock of one call of a {@link WithLock} method. */
+final class MethodHold {
+    private static final ThreadLocal<MethodHold> CURRENT = new ThreadLocal<>();
+
+    private final Thread thread = Thread.currentThread();
+    private final Lock lock;
+
+    /**
+     * The call's own leases. After a loss the thread may lock a key anew, so asking the lock would
+     * hide that loss.
+     */
+    private final Map<String, Lease> leases = new LinkedHashMap<>();
+
+    private MethodHold(RedisLocks locks, Lock lock, List<String> keys) {
+        this.lock = lock;
+        keys.forEach(key -> leases.put(key, locks.threads.get().byKey.get(key).lease()));
+    }
+
+    static MethodHold acquire(RedisLocks locks, LockedMethod method, Object... arguments) {
+        List<String> keys = method.keys(arguments);
+        String name = keys.size() == 1 ? keys.get(0) : keys.toString();
+        try {
+            if (keys.size() == 1) {
+                RedisLock lock = locks.get(keys.get(0), method.options());
+                if (lock.enterInterruptibly(method.waitNanos())) {
+                    return new MethodHold(locks, lock, keys);
+                }
+            } else {
+                RedisMultiLock lock = locks.getMultiLock(keys, method.options());
+                if (lock.enterInterruptibly(method.waitNanos())) {
+                    return new MethodHold(locks, lock, keys);
+                }
+            }
+        } catch (InterruptedException interrupted) {
+            // The method need not declare this exception.
+            Thread.currentThread().interrupt();
+            throw new LockException("interrupted while waiting for the lock " + name, interrupted);
+        }
+        throw new LockException.Busy(name);
+    }
+
+    static MethodHold current() {
+        MethodHold hold = CURRENT.get();
+        if (hold == null) {
+            throw new IllegalStateException(
+                    "no @WithLock method holds a lock on this thread. Call the method from another"
+                        + " bean, since a call from the same bean takes no lock. In a test slice,"
+                        + " import MemoryServerConfiguration");
+        }
+        return hold;
+    }
+
+    /** Runs the call with this as the current hold, and throws if the lock was lost meanwhile. */
+    Object proceed(MethodInvocation call) throws Throwable {
+        MethodHold outer = CURRENT.get();
+        CURRENT.set(this);
+        try {
+            Object result = call.proceed();
+            requireHeld();
+            return result;
+        } finally {
+            if (outer == null) {
+                CURRENT.remove();
+            } else {
+                CURRENT.set(outer);
+            }
+        }
+    }
+
+    void requireHeld() {
+        leases.values().forEach(Lease::requireHeld);
+    }
+
+    Map<String, Long> tokens() {
+        requireHeld();
+        Map<String, Long> tokens = new LinkedHashMap<>();
+        leases.forEach((key, lease) -> tokens.put(key, lease.grant.token()));
+        return Collections.unmodifiableMap(tokens);
+    }
+
+    void release() {
+        if (thread.equals(Thread.currentThread())) {
+            lock.unlock();
+        } else {
+            // JTA may end a transaction on another thread, which cannot unlock. The leases would
+            // otherwise be renewed for as long as the holder's thread lives.
+            leases.values().forEach(lease -> lease.release(Caller.NONE));
+        }
+    }
+}

@@ -1,0 +1,48 @@
+package io.github.redislock;
+
+import java.lang.annotation.Documented;
+import java.lang.annotation.ElementType;
+import java.lang.annotation.Retention;
+import java.lang.annotation.RetentionPolicy;
+import java.lang.annotation.Target;
+
+/**
+ * Runs each call of a Spring bean's method under a lock. The lock lasts until the transaction has
+ * ended, even if the caller began that transaction.
+ *
+ * <pre>
+ * &#64;WithLock(value = "stock:#{#item}", waitAtMost = "5s")
+ * &#64;Transactional
+ * public void sell(String item) { ... }
+ * </pre>
+ *
+ * <p>The lock is the thread's re-entrant {@link RedisLock}, and {@link CurrentLock} has its token.
+ * As with {@code @Transactional}, <b>a call from the same bean bypasses the annotation</b>.
+ */
+@Documented
+@Retention(RetentionPolicy.RUNTIME)
+@Target({ElementType.METHOD, ElementType.ANNOTATION_TYPE})
+public @interface WithLock {
+    /**
+     * The key, or several keys that are locked as one {@link RedisMultiLock}. In a key, {@code
+     * #{#order.id}} is a Spring expression over the method's parameters, and <code>${name}</code>
+     * is a property. An expression must yield text, a number, a boolean, a UUID, an enum or a time
+     * of {@code java.time}.
+     */
+    String[] value();
+
+    /**
+     * How long a call waits before it throws {@link LockException.Busy}, such as {@code "5s"},
+     * {@code "PT5S"} or a property. {@code "0"} asks once. By default there is no limit.
+     */
+    String waitAtMost() default "";
+
+    /** The {@linkplain LockOptions#ttl() lease}, written like {@link #waitAtMost()}. */
+    String ttl() default "";
+
+    /** Whether any number of calls may hold the lock together, as readers. For one key only. */
+    boolean shared() default false;
+
+    /** How many calls may hold the lock together, as with a semaphore. For one key only. */
+    int limit() default 1;
+}

@@ -1,0 +1,144 @@
+package io.github.redislock;
+
+import io.github.redislock.internal.api.annotation.LockedMethod;
+import io.github.redislock.internal.api.annotation.LockedMethods;
+
+import org.aopalliance.intercept.MethodInterceptor;
+import org.aopalliance.intercept.MethodInvocation;
+import org.springframework.aop.support.AopUtils;
+import org.springframework.aop.support.DefaultPointcutAdvisor;
+import org.springframework.beans.factory.BeanFactory;
+import org.springframework.beans.factory.BeanFactoryAware;
+import org.springframework.beans.factory.NoSuchBeanDefinitionException;
+import org.springframework.beans.factory.SmartInitializingSingleton;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.beans.factory.config.NamedBeanHolder;
+import org.springframework.core.Ordered;
+import org.springframework.util.ClassUtils;
+
+/**
+ * What {@link WithLock} does at start-up and around each call. Spring creates advisors very early,
+ * when injecting anything by type would also create the application's factory beans.
+ */
+@SuppressWarnings("serial")
+final class WithLockAdvisor extends DefaultPointcutAdvisor
+        implements BeanFactoryAware, SmartInitializingSingleton {
+    static final String NAME = "io.github.redislock.withLockAdvisor";
+
+    private static final boolean HAS_TRANSACTIONS =
+            ClassUtils.isPresent(
+                    "org.springframework.transaction.support.TransactionSynchronization",
+                    WithLockAdvisor.class.getClassLoader());
+
+    private ConfigurableListableBeanFactory beans;
+    private final LockedMethods methods =
+            new LockedMethods(text -> beans.resolveEmbeddedValue(text));
+    private volatile NamedBeanHolder<RedisLocks> resolvedLocks;
+
+    WithLockAdvisor() {
+        setPointcut(methods);
+        setAdvice((MethodInterceptor) this::callLocked);
+        // Just outside the transaction, which has the lowest precedence by default. Spring Retry
+        // has this order too and is registered earlier, so each attempt locks anew.
+        setOrder(Ordered.LOWEST_PRECEDENCE - 1);
+    }
+
+    @Override
+    public void setBeanFactory(BeanFactory factory) {
+        beans = (ConfigurableListableBeanFactory) factory;
+    }
+
+    /** Checks lazy beans too, and creates the locks only if a bean needs them. */
+    @Override
+    public void afterSingletonsInstantiated() {
+        for (String name : beans.getBeanNamesForType(Object.class, true, false)) {
+            Class<?> type =
+                    beans.containsSingleton(name) && !beans.isFactoryBean(name)
+                            ? AopUtils.getTargetClass(beans.getSingleton(name))
+                            : beans.getType(name, false);
+            if (type != null) {
+                // Spring then closes the locks after the bean, and after the beans that call it.
+                methods.of(type).values().stream()
+                        .findFirst()
+                        .ifPresent(
+                                method ->
+                                        beans.registerDependentBean(
+                                                locks(method).getBeanName(), name));
+            }
+        }
+    }
+
+    private Object callLocked(MethodInvocation call) throws Throwable {
+        LockedMethod method = methods.find(call.getMethod(), call.getThis().getClass());
+        MethodHold hold =
+                MethodHold.acquire(locks(method).getBeanInstance(), method, call.getArguments());
+        Object result;
+        try {
+            result = hold.proceed(call);
+        } catch (Throwable failure) { // NOPMD: an Error must not leave the lock held.
+            try {
+                finish(hold);
+            } catch (RuntimeException second) {
+                failure.addSuppressed(second);
+            }
+            throw failure;
+        }
+        finish(hold);
+        return result;
+    }
+
+    /** Defers the release after a failure too, since the caller may catch it and commit. */
+    private static void finish(MethodHold hold) {
+        if (isInTransaction()) {
+            Transactions.checkBeforeCommit(hold);
+            Transactions.releaseAfterCompletion(hold);
+        } else {
+            hold.release();
+        }
+    }
+
+    private static boolean isInTransaction() {
+        return HAS_TRANSACTIONS && Transactions.isOpen();
+    }
+
+    private NamedBeanHolder<RedisLocks> locks(LockedMethod method) {
+        if (resolvedLocks == null) {
+            try {
+                resolvedLocks = beans.resolveNamedBean(RedisLocks.class);
+            } catch (NoSuchBeanDefinitionException missing) {
+                throw new IllegalStateException(
+                        method.name()
+                                + " needs one RedisLocks bean: add spring-boot-starter-data-redis,"
+                                + " declare such a bean, or mark one of several as @Primary",
+                        missing);
+            }
+        }
+        return resolvedLocks;
+    }
+
+    /**
+     * Makes a loss roll back the method's own transaction. This runs inside that transaction, whose
+     * advisor has the same order and is registered earlier.
+     */
+    static final class CommitCheck extends DefaultPointcutAdvisor implements BeanFactoryAware {
+        CommitCheck() {
+            setAdvice((MethodInterceptor) CommitCheck::callAndCheck);
+            setOrder(Ordered.LOWEST_PRECEDENCE);
+        }
+
+        @Override
+        public void setBeanFactory(BeanFactory factory) {
+            setPointcut(factory.getBean(NAME, WithLockAdvisor.class).getPointcut());
+        }
+
+        private static Object callAndCheck(MethodInvocation call) throws Throwable {
+            try {
+                return call.proceed();
+            } finally {
+                if (isInTransaction()) {
+                    Transactions.checkBeforeCommit(MethodHold.current());
+                }
+            }
+        }
+    }
+}

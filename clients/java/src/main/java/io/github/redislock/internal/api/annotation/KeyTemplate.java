@@ -1,0 +1,207 @@
+package io.github.redislock.internal.api.annotation;
+
+import org.springframework.core.DefaultParameterNameDiscoverer;
+import org.springframework.expression.EvaluationContext;
+import org.springframework.expression.EvaluationException;
+import org.springframework.expression.Expression;
+import org.springframework.expression.ParseException;
+import org.springframework.expression.ParserContext;
+import org.springframework.expression.common.CompositeStringExpression;
+import org.springframework.expression.spel.SpelNode;
+import org.springframework.expression.spel.ast.BeanReference;
+import org.springframework.expression.spel.ast.CompoundExpression;
+import org.springframework.expression.spel.ast.Indexer;
+import org.springframework.expression.spel.ast.MethodReference;
+import org.springframework.expression.spel.ast.OpPlus;
+import org.springframework.expression.spel.ast.Projection;
+import org.springframework.expression.spel.ast.PropertyOrFieldReference;
+import org.springframework.expression.spel.ast.Selection;
+import org.springframework.expression.spel.ast.VariableReference;
+import org.springframework.expression.spel.standard.SpelExpression;
+import org.springframework.expression.spel.standard.SpelExpressionParser;
+import org.springframework.expression.spel.support.StandardEvaluationContext;
+
+import java.lang.reflect.Method;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+
+/**
+ * A key such as {@code stock:#{#item}}. It is parsed once, before any call, so an argument is only
+ * ever the value of a variable.
+ */
+final class KeyTemplate {
+    /** A variable in the style of {@code @Cacheable}, or of a URL's template. */
+    private static final Pattern STRAY_VARIABLE = Pattern.compile("([#{])(\\p{Alpha}\\w*)");
+
+    private final String template;
+    private final List<Expression> parts;
+    private final Class<?>[] types;
+
+    /** Null if the class was compiled without them. */
+    private final String[] names;
+
+    /** The position of the parameter for each variable. */
+    private final Map<String, Integer> variables = new HashMap<>();
+
+    KeyTemplate(String template, Method method) {
+        this.template = template;
+        types = method.getParameterTypes();
+        names = new DefaultParameterNameDiscoverer().getParameterNames(method);
+        for (int position = 0; position < types.length; position++) {
+            variables.put("p" + position, position);
+            variables.put("a" + position, position);
+        }
+        for (int position = 0; names != null && position < names.length; position++) {
+            variables.put(names[position], position);
+        }
+        parts = parse();
+        boolean isConstant = parts.stream().noneMatch(SpelExpression.class::isInstance);
+        for (Expression part : parts) {
+            if (part instanceof SpelExpression expression) {
+                checkExpression(expression.getAST());
+            } else {
+                checkText(part.getExpressionString(), isConstant);
+            }
+        }
+    }
+
+    String fill(Object... arguments) {
+        EvaluationContext context = new StandardEvaluationContext();
+        variables.forEach((name, position) -> context.setVariable(name, arguments[position]));
+        StringBuilder key = new StringBuilder();
+        for (Expression part : parts) {
+            key.append(KeyValues.text(evaluate(part, context)));
+        }
+        return key.toString();
+    }
+
+    private Object evaluate(Expression part, EvaluationContext context) {
+        Object value;
+        try {
+            value = part.getValue(context);
+        } catch (EvaluationException failure) {
+            throw new IllegalArgumentException(describe("fails: " + failure.getMessage()), failure);
+        }
+        if (value == null) {
+            throw fault("gets null from " + part.getExpressionString());
+        }
+        if (!KeyValues.accepts(value)) {
+            throw wrongType(part.getExpressionString(), value.getClass());
+        }
+        return value;
+    }
+
+    private List<Expression> parse() {
+        if (template.isBlank()) {
+            throw fault("is empty: write one such as stock:#{#item}");
+        }
+        if (template.contains("${")) {
+            throw fault("names a property that is not set: set it, or write #{#parameter}");
+        }
+        try {
+            Expression whole =
+                    new SpelExpressionParser()
+                            .parseExpression(template, ParserContext.TEMPLATE_EXPRESSION);
+            return whole instanceof CompositeStringExpression composite
+                    ? List.of(composite.getExpressions())
+                    : List.of(whole);
+        } catch (ParseException | IllegalStateException malformed) {
+            throw new IllegalArgumentException(
+                    describe("is no template such as stock:#{#item}: " + malformed.getMessage()),
+                    malformed);
+        }
+    }
+
+    /** Refuses text that was meant as a variable, and would give all calls the same lock. */
+    private void checkText(String text, boolean isConstant) {
+        Matcher stray = STRAY_VARIABLE.matcher(text);
+        while (stray.find()) {
+            boolean isParameter = variables.containsKey(stray.group(2));
+            // Other braces are a cluster's hash tag.
+            if (stray.group(1).equals("#")
+                    ? isConstant || isParameter
+                    : isConstant && isParameter) {
+                throw fault("has %1$s as plain text: write #{#%1$s}".formatted(stray.group(2)));
+            }
+        }
+    }
+
+    private void checkExpression(SpelNode root) {
+        if (!checkNode(root, false, false)) {
+            throw namesNoParameter(root);
+        }
+        if (root instanceof VariableReference) {
+            Class<?> type = types[variables.get(variableOf(root))];
+            if (!KeyValues.mayAccept(type)) {
+                throw wrongType(root.toStringAST(), type);
+            }
+        }
+    }
+
+    /**
+     * Returns whether the node uses a parameter.
+     *
+     * @param hasTarget whether a property has an object to belong to
+     * @param isInElement whether the node is evaluated for each element of a collection
+     */
+    private boolean checkNode(SpelNode node, boolean hasTarget, boolean isInElement) {
+        if (node instanceof VariableReference) {
+            boolean isParameter = variables.containsKey(variableOf(node));
+            if (!isParameter && !(isInElement && variableOf(node).equals("this"))) {
+                throw namesNoParameter(node);
+            }
+            return isParameter;
+        }
+        boolean isMember =
+                node instanceof PropertyOrFieldReference || node instanceof MethodReference;
+        if (node instanceof BeanReference || isMember && !hasTarget && !isInElement) {
+            throw namesNoParameter(node);
+        }
+        if (node instanceof OpPlus) {
+            // Concatenation turns null and any object into text before the value can be checked.
+            throw fault("uses +: join the parts outside the braces, as in stock:#{#shop}:#{#item}");
+        }
+        boolean iterates = isInElement || node instanceof Projection || node instanceof Selection;
+        boolean usesParameter = false;
+        for (int index = 0; index < node.getChildCount(); index++) {
+            // In #map[name], the name is a key of the map.
+            boolean follows =
+                    node instanceof CompoundExpression && index > 0 || node instanceof Indexer;
+            usesParameter |= checkNode(node.getChild(index), follows, iterates);
+        }
+        return usesParameter;
+    }
+
+    private static String variableOf(SpelNode reference) {
+        return reference.toStringAST().substring(1);
+    }
+
+    private IllegalArgumentException namesNoParameter(SpelNode node) {
+        String remedy;
+        if (types.length == 0) {
+            remedy = "the method has none, so write the key as plain text";
+        } else if (names == null) {
+            remedy = "compile with -parameters, or write #p0 for the first one";
+        } else {
+            remedy = "use #" + String.join(" or #", names);
+        }
+        return fault("names no parameter with " + node.toStringAST() + ": " + remedy);
+    }
+
+    private IllegalArgumentException wrongType(String expression, Class<?> type) {
+        return fault(
+                "gets a %s from %s: %s"
+                        .formatted(type.getTypeName(), expression, KeyValues.REMEDY));
+    }
+
+    private IllegalArgumentException fault(String problem) {
+        return new IllegalArgumentException(describe(problem));
+    }
+
+    private String describe(String problem) {
+        return "the key \"" + template + "\" " + problem;
+    }
+}

@@ -1,0 +1,124 @@
+package io.github.redislock.internal.api.annotation;
+
+import io.github.redislock.LockOptions;
+import io.github.redislock.WithLock;
+import io.github.redislock.internal.protocol.Protocol;
+
+import java.lang.reflect.Method;
+import java.time.Duration;
+import java.time.format.DateTimeParseException;
+import java.time.temporal.ChronoUnit;
+import java.util.Arrays;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.TimeUnit;
+import java.util.function.UnaryOperator;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+
+/** The checked settings of one method's {@link WithLock}. */
+public final class LockedMethod {
+    private static final Pattern SHORT_DURATION = Pattern.compile("(\\d{1,9})(ms|s|m|h)");
+    private static final Map<String, ChronoUnit> UNITS =
+            Map.of(
+                    "ms", ChronoUnit.MILLIS,
+                    "s", ChronoUnit.SECONDS,
+                    "m", ChronoUnit.MINUTES,
+                    "h", ChronoUnit.HOURS);
+
+    private final String name;
+    private final List<KeyTemplate> keys;
+    private final LockOptions options;
+    private final long waitNanos;
+
+    LockedMethod(
+            Class<?> type, Method method, WithLock annotation, UnaryOperator<String> properties) {
+        name = "@WithLock on " + type.getName() + "." + method.getName();
+        try {
+            Protectable.require(type, method);
+            keys =
+                    Arrays.stream(annotation.value())
+                            .map(key -> new KeyTemplate(properties.apply(key), method))
+                            .toList();
+            options = optionsOf(annotation, properties);
+            waitNanos =
+                    annotation.waitAtMost().isEmpty()
+                            ? Protocol.FOREVER
+                            : TimeUnit.NANOSECONDS.convert(
+                                    duration(
+                                            "waitAtMost",
+                                            properties.apply(annotation.waitAtMost())));
+        } catch (IllegalArgumentException fault) {
+            throw new IllegalStateException(name + ": " + fault.getMessage(), fault);
+        }
+    }
+
+    /** Names the annotation and its method, for the start of an error message. */
+    public String name() {
+        return name;
+    }
+
+    public LockOptions options() {
+        return options;
+    }
+
+    public long waitNanos() {
+        return waitNanos;
+    }
+
+    /**
+     * Returns the keys of a call.
+     *
+     * @throws IllegalArgumentException if an argument cannot be part of a key
+     */
+    public List<String> keys(Object... arguments) {
+        try {
+            return keys.stream().map(key -> key.fill(arguments)).toList();
+        } catch (IllegalArgumentException fault) {
+            throw new IllegalArgumentException(name + ": " + fault.getMessage(), fault);
+        }
+    }
+
+    private static LockOptions optionsOf(WithLock annotation, UnaryOperator<String> properties) {
+        if (annotation.value().length == 0) {
+            throw new IllegalArgumentException("it has no key: give it at least one");
+        }
+        if (annotation.shared() && annotation.limit() != 1) {
+            throw new IllegalArgumentException("shared means no limit: set only one of the two");
+        }
+        LockOptions options =
+                annotation.shared()
+                        ? LockOptions.DEFAULT.withShared()
+                        : LockOptions.DEFAULT.withLimit(annotation.limit());
+        if (annotation.value().length > 1 && options.limit() != 1) {
+            throw new IllegalArgumentException(
+                    "a lock on several keys is exclusive: remove shared and limit");
+        }
+        return annotation.ttl().isEmpty()
+                ? options
+                : options.withTtl(duration("ttl", properties.apply(annotation.ttl())));
+    }
+
+    /** Unlike Spring Boot, this refuses a bare number, which could mean seconds or milliseconds. */
+    private static Duration duration(String attribute, String text) {
+        if (text.equals("0")) {
+            return Duration.ZERO;
+        }
+        Matcher parts = SHORT_DURATION.matcher(text);
+        if (parts.matches()) {
+            return Duration.of(Long.parseLong(parts.group(1)), UNITS.get(parts.group(2)));
+        }
+        String fault =
+                "%s is \"%s\": write a duration such as 500ms, 5s, 2m or PT5S"
+                        .formatted(attribute, text);
+        try {
+            Duration duration = Duration.parse(text);
+            if (duration.isNegative()) {
+                throw new IllegalArgumentException(fault);
+            }
+            return duration;
+        } catch (DateTimeParseException malformed) {
+            throw new IllegalArgumentException(fault, malformed);
+        }
+    }
+}

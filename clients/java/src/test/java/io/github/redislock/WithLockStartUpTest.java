@@ -1,0 +1,427 @@
+package io.github.redislock;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.github.redislock.testing.MemoryServer;
+import io.github.redislock.testing.MemoryServerConfiguration;
+
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.MethodSource;
+import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.aop.support.AopUtils;
+import org.springframework.beans.factory.DisposableBean;
+import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.context.annotation.AnnotationConfigApplicationContext;
+import org.springframework.context.annotation.Import;
+import org.springframework.core.env.MapPropertySource;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.DataSourceTransactionManager;
+import org.springframework.jdbc.datasource.SingleConnectionDataSource;
+import org.springframework.transaction.annotation.EnableTransactionManagement;
+import org.springframework.transaction.annotation.Transactional;
+
+import reactor.core.publisher.Mono;
+
+import java.io.File;
+import java.lang.annotation.Retention;
+import java.lang.annotation.RetentionPolicy;
+import java.lang.reflect.Proxy;
+import java.net.URL;
+import java.net.URLClassLoader;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Flow;
+import java.util.function.Supplier;
+import java.util.stream.Stream;
+
+/** Which applications start with {@code @WithLock}, and which do not. Runs with every version. */
+@Timeout(120)
+class WithLockStartUpTest {
+    private final AnnotationConfigApplicationContext context =
+            new AnnotationConfigApplicationContext();
+
+    /** Marks a class that must not start, with words of the remedy. */
+    @Retention(RetentionPolicy.RUNTIME)
+    @interface Refused {
+        String value();
+    }
+
+    @Refused("private or static")
+    static class Private {
+        @WithLock("k")
+        private void sell() {}
+    }
+
+    @Refused("private or static")
+    static class Static {
+        @WithLock("k")
+        public static void sell() {}
+    }
+
+    @Refused("remove final")
+    static class Final {
+        @WithLock("k")
+        public final void sell() {}
+    }
+
+    @Refused("use ReactorLocks")
+    static class ReturnsMono {
+        @WithLock("k")
+        public Mono<Void> sell() {
+            return Mono.empty();
+        }
+    }
+
+    @Refused("use ReactorLocks")
+    static class ReturnsFlow {
+        @WithLock("k")
+        public Flow.Publisher<Void> sell() {
+            return null;
+        }
+    }
+
+    @Refused("add @Async")
+    static class ReturnsFuture {
+        @WithLock("k")
+        public CompletableFuture<Void> sell() {
+            return null;
+        }
+    }
+
+    @Refused("another bean")
+    static class ReturnsCallable {
+        @WithLock("k")
+        public Callable<Void> sell() {
+            return null;
+        }
+    }
+
+    @Refused("#iten: use #item")
+    static class Misspelt {
+        @WithLock("k:#{#iten}")
+        public void sell(String item) {}
+    }
+
+    @Refused("use #item")
+    static class WithoutHash {
+        @WithLock("k:#{item}")
+        public void sell(String item) {}
+    }
+
+    @Refused("use #item")
+    static class WithoutParameter {
+        @WithLock("k:#{1}")
+        public void sell(String item) {}
+    }
+
+    @Refused("#p1: use #item")
+    static class BeyondTheLast {
+        @WithLock("k:#{#item.concat(#p1)}")
+        public void sell(String item) {}
+    }
+
+    @Refused("write #{#item}")
+    static class CacheStyle {
+        @WithLock("k:#item")
+        public void sell(String item) {}
+    }
+
+    @Refused("write #{#item}")
+    static class UrlStyle {
+        @WithLock("k:{item}")
+        public void sell(String item) {}
+    }
+
+    @Refused("item")
+    static class UnsetProperty {
+        @WithLock("k:${item}")
+        public void sell(String item) {}
+    }
+
+    @Refused("is no template")
+    static class Unclosed {
+        @WithLock("k:#{#item")
+        public void sell(String item) {}
+    }
+
+    @Refused("outside the braces")
+    static class Concatenates {
+        @WithLock("#{'k:' + #item}")
+        public void sell(String item) {}
+    }
+
+    @Refused("#{#order.id}")
+    static class ObjectInKey {
+        @WithLock("k:#{#item}")
+        public void sell(Thread item) {}
+    }
+
+    @Refused("getMultiLock")
+    static class ListInKey {
+        @WithLock("k:#{#items}")
+        public void sell(List<String> items) {}
+    }
+
+    @Refused("no key")
+    static class NoKey {
+        @WithLock({})
+        public void sell(String item) {}
+    }
+
+    @Refused("is empty")
+    static class EmptyKey {
+        @WithLock("")
+        public void sell(String item) {}
+    }
+
+    @Refused("such as 500ms")
+    static class BareNumber {
+        @WithLock(value = "k", waitAtMost = "5")
+        public void sell(String item) {}
+    }
+
+    @Refused("such as 500ms")
+    static class NegativeWait {
+        @WithLock(value = "k", waitAtMost = "-PT1S")
+        public void sell(String item) {}
+    }
+
+    @Refused("at least a millisecond")
+    static class NoLease {
+        @WithLock(value = "k", ttl = "0")
+        public void sell(String item) {}
+    }
+
+    @Refused("only one")
+    static class SharedWithLimit {
+        @WithLock(value = "k", shared = true, limit = 2)
+        public void sell(String item) {}
+    }
+
+    @Refused("exclusive")
+    static class SeveralShared {
+        @WithLock(
+                value = {"a", "b"},
+                shared = true)
+        public void sell(String item) {}
+    }
+
+    @Refused("remove final")
+    static final class FinalClass {
+        @WithLock("k")
+        public void sell() {}
+    }
+
+    @EnableAutoConfiguration(
+            excludeName = "org.springframework.boot.autoconfigure.jdbc.DataSourceAutoConfiguration")
+    static class Application {}
+
+    static class Plain {}
+
+    public interface Shop<T> {
+        @WithLock(value = "${prefix:stock}:#{#item}", waitAtMost = "${wait:5s}")
+        Set<String> sell(T item);
+    }
+
+    public static class Stock implements Shop<String> {
+        @Override
+        public Set<String> sell(String item) {
+            return CurrentLock.tokens().keySet();
+        }
+    }
+
+    static class SellsAtTheEnd implements DisposableBean {
+        @Autowired Shop<String> shop;
+        Set<String> held;
+
+        @Override
+        public void destroy() {
+            held = shop.sell("a");
+        }
+    }
+
+    @AfterEach
+    void close() {
+        context.close();
+    }
+
+    static Stream<Class<?>> refused() {
+        return Stream.of(WithLockStartUpTest.class.getDeclaredClasses())
+                .filter(type -> type.isAnnotationPresent(Refused.class));
+    }
+
+    @ParameterizedTest
+    @MethodSource("refused")
+    void whatCannotBeProtectedFailsWithItsNameAndTheRemedy(Class<Object> type) {
+        for (boolean isLazy : List.of(false, true)) {
+            try (AnnotationConfigApplicationContext own =
+                    new AnnotationConfigApplicationContext()) {
+                own.register(WithLockAutoConfiguration.class);
+                own.registerBean(type, bean -> bean.setLazyInit(isLazy));
+                assertFails(
+                        own, type.getName() + ".sell: ", type.getAnnotation(Refused.class).value());
+            }
+        }
+    }
+
+    @Test
+    void anAnnotationWithoutLocksIsNotIgnored() {
+        context.register(WithLockAutoConfiguration.class, Stock.class);
+        assertFails(context, "Stock.sell", "needs one RedisLocks bean");
+    }
+
+    @Test
+    void anApplicationWithoutTheAnnotationGetsNoProxyAndNoLocks() {
+        start(Map.of(), Application.class, Plain.class);
+        assertTrue(context.containsBean(WithLockAdvisor.NAME));
+        assertFalse(AopUtils.isAopProxy(context.getBean(Plain.class)));
+        assertTrue(context.containsBean("io.github.redislock.redisLocks"));
+        assertFalse(context.getBeanFactory().containsSingleton("io.github.redislock.redisLocks"));
+    }
+
+    @Test
+    void bootLocksOnItsServerUntilTheCallersAreDestroyed() throws Exception {
+        try (ServerProcess server = new ServerProcess()) {
+            start(
+                    Map.of(
+                            "spring.redis.port",
+                            server.port,
+                            "spring.data.redis.port",
+                            server.port,
+                            "prefix",
+                            "eu"),
+                    SellsAtTheEnd.class,
+                    Application.class,
+                    Stock.class);
+            SellsAtTheEnd last = context.getBean(SellsAtTheEnd.class);
+            assertEquals(Set.of("eu:b"), context.getBean(Stock.class).sell("b"));
+            context.close();
+            assertEquals(Set.of("eu:a"), last.held);
+            assertEquals(2, server.info("lock_grants"));
+            assertEquals(":0", server.call("DBSIZE"));
+        }
+    }
+
+    @Test
+    void theAnnotationOfAnInterfaceLocksAClassALambdaAndAProxy() {
+        Shop<String> lambda = item -> CurrentLock.tokens().keySet();
+        Object proxy =
+                Proxy.newProxyInstance(
+                        Thread.currentThread().getContextClassLoader(),
+                        new Class<?>[] {Shop.class},
+                        (self, method, arguments) -> method.invoke(lambda, arguments));
+        context.registerBean("lambda", Shop.class, () -> lambda);
+        context.registerBean("proxy", Shop.class, () -> (Shop<?>) proxy);
+        start(Map.of(), MemoryServerConfiguration.class, Stock.class);
+        assertEquals(3, context.getBeansOfType(Shop.class).size());
+        for (Shop<String> shop : context.getBeansOfType(Shop.class).values()) {
+            assertEquals(Set.of("stock:a"), shop.sell("a"));
+        }
+    }
+
+    static class Loses {
+        @WithLock("k")
+        @Transactional
+        public void sell(JdbcTemplate database, MemoryServer server) {
+            database.update("INSERT INTO sales VALUES (1)");
+            server.revoke("k");
+        }
+    }
+
+    @EnableTransactionManagement
+    @Import(WithLockAutoConfiguration.class)
+    static class OwnTransactions {}
+
+    /** That depends on the order in which the advisors are registered. */
+    @ParameterizedTest
+    @ValueSource(classes = {Application.class, OwnTransactions.class})
+    void aLossRollsBackWithBootsTransactionsAndWithout(Class<?> application) {
+        SingleConnectionDataSource source = new SingleConnectionDataSource("jdbc:h2:mem:", true);
+        JdbcTemplate database = new JdbcTemplate(source);
+        database.execute("CREATE TABLE sales (id INT)");
+        MemoryServer server = new MemoryServer();
+        context.registerBean(RedisLocks.class, () -> new RedisLocks(server));
+        context.registerBean(
+                DataSourceTransactionManager.class, () -> new DataSourceTransactionManager(source));
+        start(Map.of(), application, Loses.class);
+        assertThrows(
+                LockException.Lost.class,
+                () -> context.getBean(Loses.class).sell(database, server));
+        assertEquals(0, database.queryForObject("SELECT count(*) FROM sales", Integer.class));
+        source.destroy();
+    }
+
+    public static class WithoutBoot implements Supplier<Set<String>> {
+        @Override
+        public Set<String> get() {
+            try (AnnotationConfigApplicationContext own =
+                    new AnnotationConfigApplicationContext()) {
+                own.registerBean(RedisLocks.class, () -> new RedisLocks(new MemoryServer()));
+                own.register(Imports.class, Stock.class);
+                own.refresh();
+                return own.getBean(Shop.class).sell("a");
+            }
+        }
+    }
+
+    @Import(WithLockAutoConfiguration.class)
+    static class Imports {}
+
+    @Test
+    void itNeedsNeitherBootNorTransactionsNorAspectJ() throws Exception {
+        List<URL> jars = new ArrayList<>();
+        for (String entry : System.getProperty("java.class.path").split(File.pathSeparator)) {
+            File file = new File(entry);
+            if (!file.getName().matches("(spring-(boot|tx|data)|aspectj|reactor|reactive).*")) {
+                jars.add(file.toURI().toURL());
+            }
+        }
+        ClassLoader before = Thread.currentThread().getContextClassLoader();
+        try (URLClassLoader loader =
+                new URLClassLoader(
+                        jars.toArray(URL[]::new), ClassLoader.getPlatformClassLoader())) {
+            assertThrows(
+                    ClassNotFoundException.class,
+                    () -> loader.loadClass("org.springframework.transaction.TransactionStatus"));
+            Thread.currentThread().setContextClassLoader(loader);
+            Supplier<?> application =
+                    (Supplier<?>)
+                            loader.loadClass(WithoutBoot.class.getName())
+                                    .getConstructor()
+                                    .newInstance();
+            assertEquals(Set.of("stock:a"), application.get());
+        } finally {
+            Thread.currentThread().setContextClassLoader(before);
+        }
+    }
+
+    private void start(Map<String, Object> properties, Class<?>... classes) {
+        context.getEnvironment()
+                .getPropertySources()
+                .addFirst(new MapPropertySource("test", properties));
+        context.getEnvironment()
+                .getPropertySources()
+                .addFirst(
+                        new MapPropertySource(
+                                "quick", Map.of("spring.data.redis.repositories.enabled", false)));
+        context.register(classes);
+        context.refresh();
+    }
+
+    private static void assertFails(
+            AnnotationConfigApplicationContext context, String method, String remedy) {
+        String message = assertThrows(RuntimeException.class, context::refresh).getMessage();
+        assertTrue(message.contains(method) && message.contains(remedy), message);
+    }
+}
