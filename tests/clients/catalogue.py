@@ -126,6 +126,14 @@ CLIENTS = (
         has_cluster=False,
     ),
     Client(
+        "spring-boot-postgres",
+        "examples/spring-boot",
+        ("python3", "../../tests/clients/postgres.py", "python3", "demo.py"),
+        (JAVA_BUILD[0], (*MAVEN, "pom.xml", "package")),
+        protocols=(3,),
+        has_cluster=False,
+    ),
+    Client(
         "guide",
         "tests/clients",
         (PYTHON, "guide.py"),

@@ -2,4 +2,5 @@ CREATE TABLE IF NOT EXISTS stock (
     item VARCHAR(100) PRIMARY KEY,
     remaining INT NOT NULL,
     token BIGINT NOT NULL
-) AS VALUES ('ticket', 100, 0);
+);
+INSERT INTO stock SELECT 'ticket', 100, 0 WHERE NOT EXISTS (SELECT 1 FROM stock);

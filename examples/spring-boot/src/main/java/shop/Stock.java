@@ -1,5 +1,8 @@
 package shop;
 
+import io.github.redislock.CurrentLock;
+import io.github.redislock.WithLock;
+
 import org.springframework.http.HttpStatus;
 import org.springframework.jdbc.core.simple.JdbcClient;
 import org.springframework.stereotype.Service;
@@ -14,9 +17,11 @@ class Stock {
         this.database = database;
     }
 
-    /** Sells one piece, and returns how many are left. The caller holds the item's lock. */
+    /** Sells one piece, and returns how many are left. */
+    @WithLock(value = "stock:#{#item}", waitAtMost = "${shop.wait:30s}")
     @Transactional
-    public int sellOne(String item, long token) {
+    public int sellOne(String item) {
+        long token = CurrentLock.token();
         Row row =
                 database.sql("SELECT remaining, token FROM stock WHERE item = ?")
                         .param(item)
