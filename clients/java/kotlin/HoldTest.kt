@@ -1,0 +1,90 @@
+import io.github.redislock.*
+import io.github.redislock.testing.MemoryServer
+import kotlinx.coroutines.*
+import kotlinx.coroutines.future.await
+import org.junit.jupiter.api.Assertions.*
+import org.junit.jupiter.api.Test
+import org.junit.jupiter.api.Timeout
+import org.springframework.context.annotation.AnnotationConfigApplicationContext
+import java.time.Duration
+import java.util.concurrent.Executor
+import java.util.concurrent.LinkedBlockingQueue
+import java.util.concurrent.atomic.AtomicInteger
+import kotlin.random.Random
+
+@Timeout(120)
+class HoldTest {
+    private val server = MemoryServer()
+    private val locks = RedisLocks(server)
+    private val lock = locks.get("k")
+
+    open class Suspends {
+        @WithLock("k")
+        open suspend fun sell() {}
+    }
+
+    @Test
+    fun aCancellationThatMeetsTheGrantReleases() {
+        cancelAsTheGrantArrives { lock.hold { fail<Unit>("it ran") } }
+        assertEquals(listOf<String>(), server.heldKeys())
+    }
+
+    @Test
+    fun aBareAwaitKeepsThatLock() {
+        cancelAsTheGrantArrives { lock.acquireAsync().await().close() }
+        assertEquals(listOf("k"), server.heldKeys())
+    }
+
+    @Test
+    fun randomTimeoutsLeaveNoLockAndNoOverlap() {
+        val inside = AtomicInteger()
+        val cancelled = AtomicInteger()
+        runBlocking(Dispatchers.Default) {
+            repeat(6) {
+                launch {
+                    repeat(200) {
+                        withTimeoutOrNull(Random.nextLong(1, 30)) {
+                            lock.hold {
+                                assertEquals(1, inside.incrementAndGet())
+                                try {
+                                    delay(3)
+                                } finally {
+                                    inside.decrementAndGet()
+                                }
+                            }
+                        } ?: cancelled.incrementAndGet()
+                    }
+                }
+            }
+        }
+        assertTrue(cancelled.get() > 0)
+        assertTrue(lock.tryAcquire(Duration.ofSeconds(20)).orElseThrow().release())
+    }
+
+    @Test
+    fun itReturnsTheResultOrThrowsTheLoss() {
+        assertEquals(listOf("k"), runBlocking { lock.hold { server.heldKeys() } })
+        assertThrows(LockException.Lost::class.java) { runBlocking { lock.hold { server.revoke("k") } } }
+    }
+
+    @Test
+    fun theAnnotationRefusesASuspendFunction() {
+        val failure = assertThrows(RuntimeException::class.java) {
+            AnnotationConfigApplicationContext(WithLockAutoConfiguration::class.java, Suspends::class.java)
+        }
+        assertTrue("Suspends.sell: a suspend function" in failure.message!!, failure.message)
+    }
+
+    /** Cancels a coroutine that has been granted the lock, but has not been resumed yet. */
+    private fun cancelAsTheGrantArrives(work: suspend () -> Unit) {
+        val steps = LinkedBlockingQueue<Runnable>()
+        server.occupy("k")
+        val job = CoroutineScope(Executor(steps::add).asCoroutineDispatcher()).launch { work() }
+        steps.take().run()
+        server.revoke("k")
+        val resumption = steps.take()
+        job.cancel()
+        resumption.run()
+        while (!job.isCompleted) steps.take().run()
+    }
+}
