@@ -230,7 +230,7 @@ class WithLockStartUpTest {
     static class Plain {}
 
     public interface Shop<T> {
-        @WithLock(value = "${prefix:stock}:#{#item}", waitAtMost = "${wait:5s}")
+        @WithLock(value = "${prefix:stock}:#{#item}", waitAtMost = "${wait:2m}")
         Set<String> sell(T item);
     }
 
