@@ -21,7 +21,9 @@ struct Login {
 pub(super) fn check(shard: &mut Shard, candidates: &[Address], checks: &mut Checks) -> Result<()> {
     let mut logins = Vec::new();
     for server in shard.servers() {
-        match Login::read(server) {
+        // Use a connection that is closed at once. A stop hook takes one that stays idle after `CONFIG GET` for the
+        // hook of release 0.1.6.
+        match Login::read(&mut Server::new(server.node.clone())) {
             Ok(login) => logins.push(login),
             Err(failure) => checks.skip("the replication login", failure),
         }

@@ -2,7 +2,9 @@
 //!
 //! The hook cannot prevent the shutdown. If it fails or gives up, the server stops as it would without the hook.
 
+mod marks;
 mod observer;
+mod pause;
 mod poller;
 mod promotion;
 mod rules;
@@ -16,7 +18,8 @@ use crate::deployment::Server;
 use crate::failure::{Failure, Result, report, status};
 use crate::reply::text_field;
 use observer::{Observer, id};
-use rules::{Layout, Obstacle, Progress, Role, Step, next_step};
+use pause::Pause;
+use rules::{Layout, Obstacle, Progress, Report, Role, Step, next_step};
 use std::time::{Duration, Instant};
 use std::{process, thread};
 
@@ -43,6 +46,8 @@ struct Hook {
     votes_at: Instant,
     /// Whether a step failed after the primary had moved.
     has_failed_steps: bool,
+    /// The pause of writes that this hook is renewing.
+    pause: Option<Pause>,
 }
 
 pub(super) fn run(target: &Target, options: &Options) -> Result<()> {
@@ -67,7 +72,8 @@ fn exit_after(limit: Duration) {
 
 fn prepare(target: &Target, options: &Options) -> Result<()> {
     let reserve = (options.timeout / 3).max(MIN_STEP_TIMEOUT * FAILOVER_STEPS);
-    let latest_start = Instant::now() + options.timeout.saturating_sub(reserve);
+    let start = Instant::now();
+    let latest_start = start + options.timeout.saturating_sub(reserve);
 
     let node = target.seeds.first().cloned();
     let node = node.ok_or_else(|| Failure::failed("no server"))?;
@@ -91,11 +97,17 @@ fn prepare(target: &Target, options: &Options) -> Result<()> {
         announce(format!("nothing to do: {node} has {NEEDED} 0"));
         return Ok(());
     };
+    if options.dry_run {
+        // Other hooks would take this idle connection for the hook of release 0.1.6.
+        drop(server);
+    } else {
+        marks::set(server);
+    }
 
     let blocked = (mode == Mode::Cluster).then(|| votes::blocked_for(&node));
     let votes_at = Instant::now() + blocked.flatten().unwrap_or_default();
-    let (target, own) = (target.clone(), node.clone());
-    let discover = move || Observer::new(&target, own, needed);
+    let (target, own, run_id) = (target.clone(), node.clone(), id(&info).to_owned());
+    let discover = move || Observer::new(&target, own, &run_id, needed);
     let observer = if mode == Mode::Cluster {
         discover()?
     } else {
@@ -112,11 +124,12 @@ fn prepare(target: &Target, options: &Options) -> Result<()> {
         latest_start,
         votes_at,
         has_failed_steps: false,
+        pause: None,
     };
     if options.dry_run {
         hook.dry_run()
     } else {
-        hook.follow_rules()
+        hook.follow_rules(start, info.replicas().count())
     }
 }
 
@@ -139,16 +152,27 @@ impl Hook {
         Err(Failure::failed(obstacle))
     }
 
-    fn follow_rules(&mut self) -> Result<()> {
-        let mut progress = Progress::default();
+    /// `connected` is the number of replicas that this server had at the hook's `start`.
+    fn follow_rules(&mut self, start: Instant, connected: usize) -> Result<()> {
+        let mut progress = Progress {
+            most_replicas: connected,
+            ..Progress::default()
+        };
         // The result of the failover checks. It is discarded whenever `stable_since` is reset, since the checks may
         // have failed only because a replica was leaving.
         let mut checked: Option<Result<Checked>> = None;
         let (mut obstacle, mut obstacle_since) = (None, Instant::now());
         let (mut replicas, mut stable_since) = (0, Instant::now());
+        let (mut most_hooks, mut last_hook) = (1, start);
         loop {
-            let shard = self.observer.observe();
+            let shard = self.observer.observe_with(|| {
+                // A lasting failure is reported by `pause_if_needed`.
+                let _ = self.pause.as_mut().map(Pause::renew);
+            });
             let now = Instant::now();
+            if shard.hooks() > most_hooks {
+                (most_hooks, last_hook) = (shard.hooks(), now);
+            }
             let was_unstable = obstacle.is_some_and(|one| one != Obstacle::RecentVote);
             if was_unstable || shard.linked_replicas() != replicas {
                 (replicas, stable_since) = (shard.linked_replicas(), now);
@@ -160,9 +184,16 @@ impl Hook {
                 stable_for: now - stable_since,
                 has_served: progress.has_served || shard.is_serving(),
                 is_checked: checked.is_some(),
+                since_last_hook: now - last_hook,
+                most_replicas: progress.most_replicas.max(shard.all_replicas().count()),
             };
+            self.pause_if_needed(&shard, &progress)?;
             let previous = obstacle.take();
-            match next_step(&shard, &progress) {
+            let step = next_step(&shard, &progress);
+            if matches!(step, Step::Stop | Step::GiveUp(_)) {
+                self.catch_up_if_needed(&shard);
+            }
+            match step {
                 Step::Stop if self.has_failed_steps => {
                     return Err(Failure::failed(
                         "the primary has moved, but a step above failed",
@@ -196,6 +227,31 @@ impl Hook {
                 }
             }
             thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// Fails if the primary refuses to pause writes. The server then stops at once, as it would without the hook.
+    fn pause_if_needed(&mut self, shard: &Report, progress: &Progress) -> Result<()> {
+        let primary = self.observer.primary_node();
+        self.pause = primary
+            .filter(|_| shard.must_pause(progress))
+            .map(Pause::of);
+        match self.pause.as_mut().map(Pause::renew) {
+            // The primary may just have stopped, which the next poll shows.
+            Some(Err(failure)) if failure.status != status::UNREACHABLE => Err(failure),
+            _ => Ok(()),
+        }
+    }
+
+    /// If the whole shard is stopping, lets a replica leave with every write. The other hooks extend the pause when
+    /// they see that it has left.
+    fn catch_up_if_needed(&self, shard: &Report) {
+        if matches!(shard.role, Role::Replica { state, .. } if state.is_linked)
+            && shard.is_stopping_whole()
+            && let Some(primary) = self.observer.primary_node()
+            && let Err(failure) = Pause::of(primary).catch_up(self.node.clone())
+        {
+            report(format!("WARNING: {failure}"));
         }
     }
 

@@ -2,8 +2,9 @@
 //!
 //! A server can have several addresses, so servers are compared by `run_id`.
 
+use super::marks;
 use super::poller::Poller;
-use super::rules::{Layout, Primary, Replica, Report, Role, Sentinel};
+use super::rules::{Layout, Mark, Primary, Replica, Report, Role, Sentinel};
 use crate::connect::{Address, Node, Target};
 use crate::deployment::discovery::{self, Group, Supervisor};
 use crate::deployment::sentinels::{Instance, View};
@@ -22,18 +23,23 @@ pub(super) struct Observer {
     needed: usize,
     known: usize,
     supervisor: Supervisor,
-    servers: Poller<Info>,
+    servers: Poller<(Info, Mark)>,
     sentinels: Poller<View>,
     infos: BTreeMap<String, Info>,
+    /// The mark of each `run_id` in `infos`.
+    marks: BTreeMap<String, Mark>,
     views: BTreeMap<String, View>,
 }
 
 impl Observer {
-    pub(super) fn new(target: &Target, own: Node, needed: usize) -> Result<Self> {
+    pub(super) fn new(target: &Target, own: Node, run_id: &str, needed: usize) -> Result<Self> {
         let group = discover(target)?;
-        let mut servers = Poller::new(|server| {
+        let marks = marks::Reader::new(run_id);
+        let mut servers = Poller::new(move |server| {
             let request = ("INFO", "server", "replication", "persistence", "lock");
-            server.call_idempotent(request).map(Info)
+            let info = Info(server.call_idempotent(request)?);
+            let mark = marks.read(server, id(&info))?;
+            Ok((info, mark))
         });
         servers.add(own.clone());
         for known in &group.servers {
@@ -63,23 +69,39 @@ impl Observer {
             servers,
             sentinels,
             infos: BTreeMap::new(),
+            marks: BTreeMap::new(),
             views: BTreeMap::new(),
         })
     }
 
     pub(super) fn observe(&mut self) -> Report {
+        self.observe_with(|| {})
+    }
+
+    /// Like [`Self::observe`], but calls `on_repeat` whenever the poll has to be repeated.
+    pub(super) fn observe_with(&mut self, mut on_repeat: impl FnMut()) -> Report {
         loop {
             let deadline = Instant::now() + REPLY_TIMEOUT;
             self.servers.send();
             self.sentinels.send();
-            self.infos = self.servers.receive(deadline);
+            let replies = self.servers.receive(deadline).into_iter();
+            (self.marks, self.infos) = replies
+                .map(|(name, (info, mark))| ((id(&info).to_owned(), mark), (name, info)))
+                .unzip();
             self.views = self.sentinels.receive(deadline);
             // Poll again if new servers were found, or if a server timed out. After a timeout, the other servers'
             // replies are too old to act on.
             if !self.add_new_addresses() && Instant::now() < deadline {
                 return self.report();
             }
+            on_repeat();
         }
+    }
+
+    /// Returns the primary of the latest report.
+    pub(super) fn primary_node(&self) -> Option<Node> {
+        let (name, _) = self.primary()?;
+        self.servers.node(name)
     }
 
     /// Returns the target for the failover. Prefers a Sentinel on another host to lead it, since the primary's host may
@@ -154,17 +176,27 @@ impl Observer {
         self.infos.get(&self.own.at(address).to_string())
     }
 
+    /// Returns the stopping server if it is a primary. Otherwise prefers the primary whose history it shares.
+    fn primary(&self) -> Option<(&String, &Info)> {
+        let own = self.infos.get_key_value(&self.own.to_string());
+        let own_history = own.map(|(_, info)| history(info));
+        let primaries = self.infos.iter().filter(|(_, info)| info.is_primary());
+        let followed =
+            primaries.max_by_key(|(_, info)| (Some(history(info)) == own_history, id(info)));
+        own.filter(|(_, info)| info.is_primary()).or(followed)
+    }
+
+    fn mark(&self, info: &Info) -> Mark {
+        self.marks.get(id(info)).copied().unwrap_or(Mark::Unknown)
+    }
+
     fn report(&self) -> Report {
         let own = self.infos.get(&self.own.to_string());
         let mut others: BTreeMap<_, _> = self.infos.values().map(|info| (id(info), info)).collect();
         others.retain(|other, _| Some(*other) != own.map(id));
         let (primaries, replicas): (Vec<&Info>, Vec<&Info>) =
             others.into_values().partition(|info| info.is_primary());
-        let followed = primaries
-            .iter()
-            .copied()
-            .max_by_key(|info| Some(history(info)) == own.map(history));
-        let primary = own.filter(|own| own.is_primary()).or(followed);
+        let primary = self.primary().map(|(_, info)| info);
         let replica = |info: &Info| self.replica(info, primary);
 
         let role = own.map_or(Role::Silent, |own| {
@@ -187,7 +219,7 @@ impl Observer {
             known: self
                 .known
                 .max(primary.map_or(0, |info| info.replicas().count())),
-            primary: primary.map(read_primary),
+            primary: primary.map(|info| read_primary(info, self.mark(info))),
             replicas: replicas.into_iter().map(replica).collect(),
             layout: match self.supervisor {
                 Supervisor::Nobody => Layout::Plain,
@@ -212,6 +244,7 @@ impl Observer {
                 && (info.field("aof_rewrite_in_progress") == "1"
                     || info.field("aof_rewrite_scheduled") == "1"
                     || info.field("aof_last_bgrewrite_status") == "err"),
+            mark: self.mark(info),
         }
     }
 
@@ -255,7 +288,7 @@ fn history(info: &Info) -> &str {
     info.field("master_replid")
 }
 
-fn read_primary(info: &Info) -> Primary {
+fn read_primary(info: &Info, mark: Mark) -> Primary {
     let in_sync = info_lines(&info.0).filter(|(name, line)| {
         let has = |part| line.split(',').any(|one| one == part);
         // Exclude backup tools, which replicate without a listening port.
@@ -271,5 +304,6 @@ fn read_primary(info: &Info) -> Primary {
         quiet: Duration::from_millis(info.quiet_ms().try_into().unwrap_or_default()),
         is_failing_over: info.is_failing_over(),
         clock_ms: clock_us / 1_000,
+        mark,
     }
 }

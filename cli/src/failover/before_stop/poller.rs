@@ -20,6 +20,7 @@ pub(super) struct Poller<T> {
 
 /// A thread with a connection to one server, and at most one request in flight.
 struct Worker<T> {
+    node: Node,
     requests: Sender<()>,
     replies: Receiver<Result<T>>,
     /// Whether the server has missed a reply deadline. `receive` does not wait for it again until it has replied
@@ -44,10 +45,10 @@ impl<T: Send + 'static> Poller<T> {
         let (requests, incoming) = mpsc::channel();
         let (outgoing, replies) = mpsc::channel();
         let request = Arc::clone(&self.request);
+        let mut server = Server::new(node.clone());
         thread::spawn(move || {
             // Leave signals to the main thread, which blocks them during a failover.
             let _ = interruptions().thread_block();
-            let mut server = Server::new(node);
             for () in incoming {
                 let _ = outgoing.send(request(&mut server));
             }
@@ -55,12 +56,18 @@ impl<T: Send + 'static> Poller<T> {
         self.workers.insert(
             name,
             Worker {
+                node,
                 requests,
                 replies,
                 is_late: false,
             },
         );
         true
+    }
+
+    /// Returns the server that `receive` calls `name`.
+    pub(super) fn node(&self, name: &str) -> Option<Node> {
+        self.workers.get(name).map(|worker| worker.node.clone())
     }
 
     pub(super) fn send(&mut self) {

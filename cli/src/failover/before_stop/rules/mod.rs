@@ -1,17 +1,21 @@
 //! Decides the next step of the stop hook (`failover --before-stop`) from what the servers report. This module does no
 //! I/O and reads no clock.
 //!
-//! Several servers of a shard can run their hooks at the same time, and the hooks do not communicate. Instead they take
+//! Several servers of a shard can run their hooks at the same time, and the hooks exchange no messages. Instead they take
 //! turns, using the primary's clock. Each second is assigned to one connected replica, which may stop at the start of
 //! that second. The primary may begin a failover only in the middle of a second. The gaps between turns give each hook
 //! time to see the effect of the previous one.
 
 #[cfg(test)]
 mod tests;
+mod together;
+
+pub(super) use together::Mark;
 
 use std::fmt::{self, Display};
 use std::ops::Range;
 use std::time::Duration;
+use together::GATHERING;
 
 const REPLICA_TURN_MS: Range<u64> = 0..250;
 const PRIMARY_TURN_MS: Range<u64> = 450..700;
@@ -52,6 +56,7 @@ pub(super) struct Primary {
     pub(super) quiet: Duration,
     pub(super) is_failing_over: bool,
     pub(super) clock_ms: u64,
+    pub(super) mark: Mark,
 }
 
 #[derive(Clone, Copy)]
@@ -60,6 +65,7 @@ pub(super) struct Replica {
     pub(super) is_linked: bool,
     pub(super) is_candidate: bool,
     pub(super) has_unfinished_file: bool,
+    pub(super) mark: Mark,
 }
 
 pub(super) enum Layout {
@@ -94,6 +100,10 @@ pub(super) struct Progress {
     /// Whether any poll so far has shown the stopping server as the primary, or as a replica connected to the primary.
     pub(super) has_served: bool,
     pub(super) is_checked: bool,
+    /// The time since this hook began, or since it last saw another server's hook begin.
+    pub(super) since_last_hook: Duration,
+    /// The highest number of replicas that this hook has seen running at once.
+    pub(super) most_replicas: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,6 +137,8 @@ pub(super) enum Obstacle {
     SuccessorFile,
     StaleSentinel,
     RecentVote,
+    WholeShard,
+    WholeShardPrimary,
 }
 
 impl Obstacle {
@@ -144,6 +156,12 @@ impl Obstacle {
             Self::LongQuiet | Self::FrozenReplica | Self::NoSentinel | Self::Isolated => {
                 Duration::from_secs(8)
             }
+            // Enough for a replica to restart, though not for its host to reboot. Keep the pause below Sentinel's
+            // `down-after-milliseconds`, since it also blocks Sentinel's connection.
+            Self::WholeShard => Duration::from_secs(3),
+            // Longer, so that the primary stops first. A primary with the hook of release 0.1.6 does not stop, but
+            // refuses writes once its replicas have left.
+            Self::WholeShardPrimary => Duration::from_secs(4),
             _ => Duration::MAX,
         }
     }
@@ -176,6 +194,9 @@ impl Display for Obstacle {
                 "this server has just restarted, and the cluster may not vote to replace it yet"
             }
             Self::StaleSentinel => "a Sentinel has no current view of the replicas",
+            Self::WholeShard | Self::WholeShardPrimary => {
+                "the whole shard is stopping, and pauses its writes"
+            }
         })
     }
 }
@@ -223,6 +244,8 @@ fn as_primary(report: &Report, primary: &Primary, progress: &Progress) -> Step {
     // Replicas that are shutting down take turns to stop, one per second. Wait a full round before the failover, to
     // give them a chance to stop before one of them is promoted.
     let round = Duration::from_secs(primary.connected as u64);
+    let replica_may_leave = report.replicas.iter().any(|one| one.mark.has_hook())
+        && progress.since_last_hook < GATHERING + round;
     if matches!(report.layout, Layout::Plain) {
         Step::GiveUp(Obstacle::ClientsWouldStay)
     } else if report.sentinels().iter().any(is_replacing) {
@@ -231,9 +254,11 @@ fn as_primary(report: &Report, primary: &Primary, progress: &Progress) -> Step {
         Step::GiveUp(Obstacle::TooFewReplicas)
     } else if progress.time_to_begin.is_zero() {
         Step::GiveUp(Obstacle::NoTime)
+    } else if report.must_pause(progress) {
+        Step::Wait(Obstacle::WholeShard)
     } else if let Some(obstacle) = obstacle_to_failover(report, primary, progress) {
         Step::Wait(obstacle)
-    } else if progress.stable_for < round {
+    } else if progress.stable_for < round || replica_may_leave {
         Step::AwaitTurn
     } else if !progress.is_checked {
         Step::Check
@@ -304,6 +329,9 @@ fn as_replica(report: &Report, own: Replica, rank: usize, progress: &Progress) -
     if report.known <= report.needed {
         return Step::GiveUp(Obstacle::NoSpareReplica);
     }
+    if report.must_pause(progress) {
+        return Step::Wait(Obstacle::WholeShardPrimary);
+    }
     // Check that the primary would still meet `min-replicas-to-write` without this replica. The primary's count can
     // include replicas that are frozen or saving before a shutdown, so count only those that also reply to us.
     let linked = report.linked_replicas();
@@ -314,6 +342,13 @@ fn as_replica(report: &Report, own: Replica, rank: usize, progress: &Progress) -
         } else {
             Obstacle::TooFewReplicas
         });
+    }
+    // The hook of release 0.1.6 does not wait for `GATHERING`, and would promote this server meanwhile.
+    if progress.since_last_hook < GATHERING
+        && primary.mark != Mark::OldHook
+        && !progress.time_to_begin.is_zero()
+    {
+        return Step::AwaitTurn;
     }
     let (second, ms) = (primary.clock_ms / 1_000, primary.clock_ms % 1_000);
     if second % (linked as u64 + 1) == rank as u64 && REPLICA_TURN_MS.contains(&ms) {

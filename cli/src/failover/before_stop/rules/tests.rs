@@ -1,12 +1,13 @@
 use super::Obstacle::*;
 use super::Step::*;
-use super::{Layout, Primary, Progress, Replica, Report, Role, Sentinel, Step, next_step};
+use super::{Layout, Mark, Primary, Progress, Replica, Report, Role, Sentinel, Step, next_step};
 use std::time::Duration;
 
 const REPLICA: Replica = Replica {
     is_linked: true,
     is_candidate: true,
     has_unfinished_file: false,
+    mark: Mark::Staying,
 };
 
 struct Case {
@@ -37,6 +38,7 @@ impl Case {
                     quiet: Duration::ZERO,
                     is_failing_over: false,
                     clock_ms: 500,
+                    mark: Mark::Stopping,
                 }),
                 replicas: vec![REPLICA; replicas],
                 layout: Layout::Sentinels(vec![sentinel; 3]),
@@ -47,6 +49,8 @@ impl Case {
                 stable_for: seconds(4),
                 has_served: true,
                 is_checked: true,
+                since_last_hook: seconds(10),
+                most_replicas: replicas,
             },
         }
     }
@@ -55,8 +59,27 @@ impl Case {
         let mut case = Self::of_primary(replicas);
         let state = case.report.replicas.pop().unwrap();
         case.report.role = Role::Replica { state, rank };
+        case.own().mark = Mark::Stopping;
+        case.primary().mark = Mark::Staying;
         case.primary().clock_ms = 0;
         case
+    }
+
+    fn with_all_stopping(mut self) -> Self {
+        self.primary().mark = Mark::Stopping;
+        for replica in &mut self.report.replicas {
+            replica.mark = Mark::Stopping;
+        }
+        self
+    }
+
+    /// Replaces the last replica by a new process, which has not connected to the primary yet.
+    fn restart_replica(&mut self) {
+        self.lose_replica();
+        self.report.replicas.push(Replica {
+            is_linked: false,
+            ..REPLICA
+        });
     }
 
     fn primary(&mut self) -> &mut Primary {
@@ -178,6 +201,78 @@ fn a_replica_waits_until_it_can_be_spared() {
             case.own().is_linked = false;
         }, Wait(TooFewReplicas)),
         ("the only replica", |case| *case = Case::of_replica(1, 0), GiveUp(NoSpareReplica)),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn a_primary_pauses_writes_that_no_staying_server_would_preserve() {
+    check(|| Case::of_primary(2).with_all_stopping(), &[
+        ("the replicas may still leave", |case| case.progress.since_last_hook = seconds(4), AwaitTurn),
+        ("a replica has left", Case::lose_replica, Wait(WholeShard)),
+        ("it is saving", Case::freeze_replica, Wait(WholeShard)),
+        ("it left before this hook began", |case| {
+            case.lose_replica();
+            case.progress.most_replicas = 1;
+        }, Wait(WholeShard)),
+        ("it is loading", Case::restart_replica, Wait(WholeShard)),
+        ("it awaits its resync", |case| {
+            case.restart_replica();
+            case.primary().connected = 2;
+        }, Wait(Syncing)),
+        ("it has an old hook", |case| case.report.replicas[1].mark = Mark::OldHook, Wait(WholeShard)),
+        ("the other stays", |case| {
+            case.lose_replica();
+            case.report.replicas[0].mark = Mark::Staying;
+        }, Wait(TooFewReplicas)),
+        ("the other stays, but is never promoted", |case| {
+            case.lose_replica();
+            case.report.replicas[0] = Replica { is_candidate: false, ..REPLICA };
+        }, Wait(WholeShard)),
+        ("the other's mark is unknown", |case| {
+            case.lose_replica();
+            case.report.replicas[0].mark = Mark::Unknown;
+        }, Wait(WholeShard)),
+        ("unknown marks, and nobody has left", |case| {
+            case.report.replicas.fill(Replica { mark: Mark::Unknown, ..REPLICA });
+            case.progress.since_last_hook = seconds(4);
+        }, HandOver),
+        ("a third replica is gone for good", |case| case.report.known = 3, HandOver),
+        ("writes are refused anyway", |case| {
+            case.lose_replica();
+            case.lose_replica();
+        }, Wait(Isolated)),
+        ("one of four has left", |case| {
+            *case = Case::of_primary(4).with_all_stopping();
+            case.lose_replica();
+        }, Wait(WholeShard)),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn a_replica_of_a_stopping_shard_leaves_only_if_it_is_the_first() {
+    check(|| Case::of_replica(2, 0).with_all_stopping(), &[
+        ("the first", |_| {}, Stop),
+        ("more hooks may begin", |case| case.progress.since_last_hook = seconds(2), AwaitTurn),
+        ("no time for them", |case| {
+            case.progress.since_last_hook = seconds(2);
+            case.progress.time_to_begin = seconds(0);
+        }, Stop),
+        ("the primary's old hook would not wait", |case| {
+            case.progress.since_last_hook = seconds(2);
+            case.primary().mark = Mark::OldHook;
+        }, Stop),
+        ("the other has left", Case::lose_replica, Wait(WholeShardPrimary)),
+        ("the other has an old hook", |case| case.report.replicas[0].mark = Mark::OldHook, Wait(WholeShardPrimary)),
+        ("the primary has an old hook", |case| {
+            case.lose_replica();
+            case.primary().mark = Mark::OldHook;
+        }, Wait(WholeShardPrimary)),
+        ("one of four has left", |case| {
+            *case = Case::of_replica(4, 0).with_all_stopping();
+            case.lose_replica();
+        }, Wait(WholeShardPrimary)),
     ]);
 }
 

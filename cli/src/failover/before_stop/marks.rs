@@ -1,0 +1,140 @@
+//! Lets the stop hooks of a shard see which servers are stopping.
+//!
+//! A hook marks its server with a named connection, which the other hooks find in `CLIENT LIST`. Naming a connection
+//! with `HELLO` needs no ACL permission, and the mark disappears with the hook.
+
+use super::rules::Mark;
+use crate::deployment::Server;
+use crate::failover::procedure::interruptions;
+use crate::failure::{Result, report};
+use crate::reply::{bytes, error};
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, Once, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+const NAME: &str = "redis-lock-stopping";
+const RENEWAL_INTERVAL: Duration = Duration::from_millis(100);
+/// The default time limit of the hook of release 0.1.6.
+const OLD_HOOK_LIMIT_S: u64 = 60;
+/// `CLIENT LIST` is slow on a server with many clients. So the next one waits this many times as long as the last took,
+/// up to `MAX_REST`.
+const REST_FACTOR: u32 = 20;
+const MAX_REST: Duration = Duration::from_secs(1);
+
+/// Marks `server` as stopping until this process exits. The mark is renewed, since a failover closes connections.
+pub(super) fn set(mut server: Server) {
+    let request = ("HELLO", 2, "SETNAME", NAME);
+    if let Some(refusal) = server.send(request).ok().as_ref().and_then(error) {
+        report(format!(
+            "WARNING: cannot show the other servers that this one is stopping: {refusal}"
+        ));
+        return;
+    }
+    thread::spawn(move || {
+        let _ = interruptions().thread_block();
+        loop {
+            thread::sleep(RENEWAL_INTERVAL);
+            let _ = server.send(request);
+        }
+    });
+}
+
+/// Reads the marks of the shard's servers, from several threads.
+pub(super) struct Reader {
+    /// The latest mark of each `run_id`, and when to read it again.
+    latest: Mutex<BTreeMap<String, (Mark, Instant)>>,
+    warning: Once,
+}
+
+impl Reader {
+    /// `own` is the `run_id` of the server that this hook stops.
+    pub(super) fn new(own: &str) -> Self {
+        let marked = (own.to_owned(), (Mark::Stopping, Instant::now()));
+        Self {
+            latest: Mutex::new([marked].into()),
+            warning: Once::new(),
+        }
+    }
+
+    /// Reads the mark of `server`, which has just reported `run_id`. A process that was seen stopping keeps that mark,
+    /// since it still runs for a moment after its hook has exited.
+    pub(super) fn read(&self, server: &mut Server, run_id: &str) -> Result<Mark> {
+        let start = Instant::now();
+        let latest = self.latest().get(run_id).copied();
+        if let Some((mark, next)) = latest
+            && (mark == Mark::Stopping || start < next)
+        {
+            return Ok(mark);
+        }
+        let clients = server.send(("CLIENT", "LIST", "TYPE", "normal"))?;
+        let mark = if let Some(refusal) = error(&clients) {
+            self.warning.call_once(|| {
+                report(format!(
+                    "WARNING: assuming that {} is stopping too, since CLIENT LIST failed: {refusal}",
+                    server.node
+                ));
+            });
+            Mark::Unknown
+        } else {
+            find(&String::from_utf8_lossy(
+                bytes(&clients).unwrap_or_default(),
+            ))
+        };
+        let next = Instant::now() + (start.elapsed() * REST_FACTOR).min(MAX_REST);
+        self.latest().insert(run_id.to_owned(), (mark, next));
+        Ok(mark)
+    }
+
+    fn latest(&self) -> MutexGuard<'_, BTreeMap<String, (Mark, Instant)>> {
+        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn find(clients: &str) -> Mark {
+    if clients.lines().any(|one| field(one, "name=") == NAME) {
+        Mark::Stopping
+    } else if clients.lines().any(is_old_hook) {
+        Mark::OldHook
+    } else {
+        Mark::Staying
+    }
+}
+
+/// The hook of release 0.1.6 names no connection. But it begins with a `CONFIG GET` on its own server, and then leaves
+/// that connection idle until it exits.
+fn is_old_hook(client: &str) -> bool {
+    let seconds = |name| field(client, name).parse::<u64>().ok();
+    let times = seconds("age=").zip(seconds("idle="));
+    field(client, "cmd=") == "config|get"
+        && field(client, "name=").is_empty()
+        // Both times are in whole seconds, so they can differ by one.
+        && times.is_some_and(|(age, idle)| age <= OLD_HOOK_LIMIT_S && age.abs_diff(idle) <= 1)
+}
+
+fn field<'c>(client: &'c str, start: &str) -> &'c str {
+    let mut values = client.split(' ').filter_map(|one| one.strip_prefix(start));
+    values.next().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[rustfmt::skip]
+    fn only_a_hook_marks_a_server() {
+        for (client, mark) in [
+            ("name=redis-lock-stopping age=9 idle=0 cmd=hello", Mark::Stopping),
+            ("name= age=9 idle=0 cmd=get lib-name=redis-lock-stopping", Mark::Staying),
+            ("name= age=9 idle=8 cmd=config|get", Mark::OldHook),
+            ("name= age=9 idle=2 cmd=config|get", Mark::Staying),
+            ("name= age=90 idle=90 cmd=config|get", Mark::Staying),
+            ("name=exporter age=9 idle=9 cmd=config|get", Mark::Staying),
+            ("name= age=9 idle=9 cmd=info", Mark::Staying),
+        ] {
+            let clients = format!("id=1 name= age=0 idle=0 cmd=client|list\nid=2 {client}\n");
+            assert_eq!(find(&clients), mark, "{client}");
+        }
+    }
+}
