@@ -9,11 +9,13 @@ use crate::failover::procedure::interruptions;
 use crate::failure::{Result, report};
 use crate::reply::{bytes, error};
 use std::collections::BTreeMap;
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::sync::{Mutex, MutexGuard, Once, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-const NAME: &str = "redis-lock-stopping";
+const STARTING: &str = "redis-lock-stop-begins";
+const STOPPING: &str = "redis-lock-stopping";
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(100);
 /// The default time limit of the hook of release 0.1.6.
 const OLD_HOOK_LIMIT_S: u64 = 60;
@@ -22,22 +24,38 @@ const OLD_HOOK_LIMIT_S: u64 = 60;
 const REST_FACTOR: u32 = 20;
 const MAX_REST: Duration = Duration::from_secs(1);
 
-/// Marks `server` as stopping until this process exits. The mark is renewed, since a failover closes connections.
-pub(super) fn set(mut server: Server) {
-    let request = ("HELLO", 2, "SETNAME", NAME);
-    if let Some(refusal) = server.send(request).ok().as_ref().and_then(error) {
-        report(format!(
-            "WARNING: cannot show the other servers that this one is stopping: {refusal}"
-        ));
-        return;
-    }
-    thread::spawn(move || {
-        let _ = interruptions().thread_block();
-        loop {
-            thread::sleep(RENEWAL_INTERVAL);
-            let _ = server.send(request);
+/// The mark of this hook's server. A thread renews it until this is dropped, since a failover closes connections.
+pub(super) struct Own(Sender<&'static str>);
+
+impl Own {
+    /// Sets [`Mark::Starting`].
+    pub(super) fn set(mut server: Server) -> Self {
+        let mut send = move |name| server.send(("HELLO", 2, "SETNAME", name));
+        if let Some(refusal) = send(STARTING).ok().as_ref().and_then(error) {
+            report(format!(
+                "WARNING: cannot show the other servers that this one is stopping: {refusal}"
+            ));
         }
-    });
+        let (sender, names) = mpsc::channel();
+        thread::spawn(move || {
+            let _ = interruptions().thread_block();
+            let mut name = STARTING;
+            loop {
+                match names.recv_timeout(RENEWAL_INTERVAL) {
+                    Ok(new) => name = new,
+                    Err(RecvTimeoutError::Timeout) => {}
+                    Err(RecvTimeoutError::Disconnected) => return,
+                }
+                let _ = send(name);
+            }
+        });
+        Self(sender)
+    }
+
+    /// Sets [`Mark::Stopping`].
+    pub(super) fn set_ready(&self) {
+        let _ = self.0.send(STOPPING);
+    }
 }
 
 /// Reads the marks of the shard's servers, from several threads.
@@ -92,8 +110,11 @@ impl Reader {
 }
 
 fn find(clients: &str) -> Mark {
-    if clients.lines().any(|one| field(one, "name=") == NAME) {
+    let has = |name| clients.lines().any(|one| field(one, "name=") == name);
+    if has(STOPPING) {
         Mark::Stopping
+    } else if has(STARTING) {
+        Mark::Starting
     } else if clients.lines().any(is_old_hook) {
         Mark::OldHook
     } else {
@@ -126,6 +147,7 @@ mod tests {
     fn only_a_hook_marks_a_server() {
         for (client, mark) in [
             ("name=redis-lock-stopping age=9 idle=0 cmd=hello", Mark::Stopping),
+            ("name=redis-lock-stop-begins age=1 idle=0 cmd=hello", Mark::Starting),
             ("name= age=9 idle=0 cmd=get lib-name=redis-lock-stopping", Mark::Staying),
             ("name= age=9 idle=8 cmd=config|get", Mark::OldHook),
             ("name= age=9 idle=2 cmd=config|get", Mark::Staying),

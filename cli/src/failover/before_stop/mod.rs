@@ -97,12 +97,8 @@ fn prepare(target: &Target, options: &Options) -> Result<()> {
         announce(format!("nothing to do: {node} has {NEEDED} 0"));
         return Ok(());
     };
-    if options.dry_run {
-        // Other hooks would take this idle connection for the hook of release 0.1.6.
-        drop(server);
-    } else {
-        marks::set(server);
-    }
+    // A dry run sets no mark. It closes the connection, which other hooks would take for the hook of release 0.1.6.
+    let mark = (!options.dry_run).then(move || marks::Own::set(server));
 
     let blocked = (mode == Mode::Cluster).then(|| votes::blocked_for(&node));
     let votes_at = Instant::now() + blocked.flatten().unwrap_or_default();
@@ -126,11 +122,11 @@ fn prepare(target: &Target, options: &Options) -> Result<()> {
         has_failed_steps: false,
         pause: None,
     };
-    if options.dry_run {
-        hook.dry_run()
-    } else {
-        hook.follow_rules(start, info.replicas().count())
-    }
+    let Some(mark) = mark else {
+        return hook.dry_run();
+    };
+    mark.set_ready();
+    hook.follow_rules(start, info.replicas().count())
 }
 
 impl Hook {
@@ -164,9 +160,10 @@ impl Hook {
         let (mut obstacle, mut obstacle_since) = (None, Instant::now());
         let (mut replicas, mut stable_since) = (0, Instant::now());
         let (mut most_hooks, mut last_hook) = (1, start);
+        let mut has_caught_up = false;
         loop {
             let shard = self.observer.observe_with(|| {
-                // A lasting failure is reported by `pause_if_needed`.
+                // A lasting failure is reported by `keep_paused`.
                 let _ = self.pause.as_mut().map(Pause::renew);
             });
             let now = Instant::now();
@@ -186,12 +183,19 @@ impl Hook {
                 is_checked: checked.is_some(),
                 since_last_hook: now - last_hook,
                 most_replicas: progress.most_replicas.max(shard.all_replicas().count()),
+                was_pausing: self.pause.is_some(),
             };
-            self.pause_if_needed(&shard, &progress)?;
             let previous = obstacle.take();
             let step = next_step(&shard, &progress);
-            if matches!(step, Step::Stop | Step::GiveUp(_)) {
-                self.catch_up_if_needed(&shard);
+            has_caught_up &= shard.is_stopping_whole() && !matches!(step, Step::Wait(_));
+            self.keep_paused(has_caught_up || shard.must_pause(&progress))?;
+            // Poll again after catching up, since this replica's turn may have passed meanwhile.
+            if matches!(step, Step::Stop | Step::GiveUp(_))
+                && !has_caught_up
+                && self.catch_up_if_needed(&shard)
+            {
+                has_caught_up = true;
+                continue;
             }
             match step {
                 Step::Stop if self.has_failed_steps => {
@@ -230,12 +234,19 @@ impl Hook {
         }
     }
 
-    /// Fails if the primary refuses to pause writes. The server then stops at once, as it would without the hook.
-    fn pause_if_needed(&mut self, shard: &Report, progress: &Progress) -> Result<()> {
-        let primary = self.observer.primary_node();
-        self.pause = primary
-            .filter(|_| shard.must_pause(progress))
-            .map(Pause::of);
+    /// Begins or extends the pause of writes if `is_wanted`, and otherwise lets it expire. Fails if the primary refuses
+    /// the pause. The server then stops at once, as it would without the hook.
+    fn keep_paused(&mut self, is_wanted: bool) -> Result<()> {
+        let earlier = self.pause.take();
+        self.pause = self
+            .observer
+            .primary_node()
+            .filter(|_| is_wanted)
+            .map(|primary| {
+                earlier
+                    .filter(|pause| pause.is_of(&primary))
+                    .unwrap_or_else(|| Pause::of(primary))
+            });
         match self.pause.as_mut().map(Pause::renew) {
             // The primary may just have stopped, which the next poll shows.
             Some(Err(failure)) if failure.status != status::UNREACHABLE => Err(failure),
@@ -243,16 +254,18 @@ impl Hook {
         }
     }
 
-    /// If the whole shard is stopping, lets a replica leave with every write. The other hooks extend the pause when
-    /// they see that it has left.
-    fn catch_up_if_needed(&self, shard: &Report) {
-        if matches!(shard.role, Role::Replica { state, .. } if state.is_linked)
-            && shard.is_stopping_whole()
-            && let Some(primary) = self.observer.primary_node()
-            && let Err(failure) = Pause::of(primary).catch_up(self.node.clone())
-        {
-            report(format!("WARNING: {failure}"));
-        }
+    /// If the whole shard is stopping, pauses writes, so that this replica can leave with all of them. The other hooks
+    /// extend the pause when they see that it has left. Returns whether the replica has caught up under a pause.
+    fn catch_up_if_needed(&self, shard: &Report) -> bool {
+        let is_needed = matches!(shard.role, Role::Replica { state, .. } if state.is_linked)
+            && shard.is_stopping_whole();
+        let Some(primary) = self.observer.primary_node().filter(|_| is_needed) else {
+            return false;
+        };
+        let outcome = Pause::of(primary).catch_up(self.node.clone());
+        outcome
+            .map_err(|failure| report(format!("WARNING: {failure}")))
+            .is_ok()
     }
 
     /// Runs the failover. If a step fails after this server has become a replica, the error is reported but not

@@ -23,6 +23,10 @@ impl Pause {
         }
     }
 
+    pub(super) fn is_of(&self, primary: &Node) -> bool {
+        self.primary.node.to_string() == primary.to_string()
+    }
+
     /// Begins the pause, or extends it.
     pub(super) fn renew(&mut self) -> Result<()> {
         let request = ("CLIENT", "PAUSE", LENGTH_MS, "WRITE");

@@ -104,6 +104,8 @@ pub(super) struct Progress {
     pub(super) since_last_hook: Duration,
     /// The highest number of replicas that this hook has seen running at once.
     pub(super) most_replicas: usize,
+    /// Whether this hook paused writes after the previous poll.
+    pub(super) was_pausing: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -245,7 +247,7 @@ fn as_primary(report: &Report, primary: &Primary, progress: &Progress) -> Step {
     // give them a chance to stop before one of them is promoted.
     let round = Duration::from_secs(primary.connected as u64);
     let replica_may_leave = report.replicas.iter().any(|one| one.mark.has_hook())
-        && progress.since_last_hook < GATHERING + round;
+        && (progress.stable_for < GATHERING + round || report.is_gathering(progress));
     if matches!(report.layout, Layout::Plain) {
         Step::GiveUp(Obstacle::ClientsWouldStay)
     } else if report.sentinels().iter().any(is_replacing) {
@@ -324,7 +326,12 @@ fn as_replica(report: &Report, own: Replica, rank: usize, progress: &Progress) -
         return Step::Stop;
     }
     let Some(primary) = &report.primary else {
-        return Step::Wait(Obstacle::NoPrimary);
+        // Follow the primary of a stopping shard at once, or Sentinel would promote this server just before it stops.
+        return if progress.was_pausing {
+            Step::GiveUp(Obstacle::WholeShardPrimary)
+        } else {
+            Step::Wait(Obstacle::NoPrimary)
+        };
     };
     if report.known <= report.needed {
         return Step::GiveUp(Obstacle::NoSpareReplica);
@@ -343,11 +350,7 @@ fn as_replica(report: &Report, own: Replica, rank: usize, progress: &Progress) -
             Obstacle::TooFewReplicas
         });
     }
-    // The hook of release 0.1.6 does not wait for `GATHERING`, and would promote this server meanwhile.
-    if progress.since_last_hook < GATHERING
-        && primary.mark != Mark::OldHook
-        && !progress.time_to_begin.is_zero()
-    {
+    if report.is_gathering(progress) {
         return Step::AwaitTurn;
     }
     let (second, ms) = (primary.clock_ms / 1_000, primary.clock_ms % 1_000);

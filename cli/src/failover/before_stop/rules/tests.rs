@@ -46,11 +46,12 @@ impl Case {
             progress: Progress {
                 time_to_begin: seconds(30),
                 time_to_vote: Duration::ZERO,
-                stable_for: seconds(4),
+                stable_for: seconds(10),
                 has_served: true,
                 is_checked: true,
                 since_last_hook: seconds(10),
                 most_replicas: replicas,
+                was_pausing: false,
             },
         }
     }
@@ -208,7 +209,8 @@ fn a_replica_waits_until_it_can_be_spared() {
 #[rustfmt::skip]
 fn a_primary_pauses_writes_that_no_staying_server_would_preserve() {
     check(|| Case::of_primary(2).with_all_stopping(), &[
-        ("the replicas may still leave", |case| case.progress.since_last_hook = seconds(4), AwaitTurn),
+        ("the replicas may still leave", |case| case.progress.stable_for = seconds(4), AwaitTurn),
+        ("a replica's hook is not ready", |case| case.report.replicas[0].mark = Mark::Starting, AwaitTurn),
         ("a replica has left", Case::lose_replica, Wait(WholeShard)),
         ("it is saving", Case::freeze_replica, Wait(WholeShard)),
         ("it left before this hook began", |case| {
@@ -235,7 +237,7 @@ fn a_primary_pauses_writes_that_no_staying_server_would_preserve() {
         }, Wait(WholeShard)),
         ("unknown marks, and nobody has left", |case| {
             case.report.replicas.fill(Replica { mark: Mark::Unknown, ..REPLICA });
-            case.progress.since_last_hook = seconds(4);
+            case.progress.stable_for = seconds(4);
         }, HandOver),
         ("a third replica is gone for good", |case| case.report.known = 3, HandOver),
         ("writes are refused anyway", |case| {
@@ -254,15 +256,24 @@ fn a_primary_pauses_writes_that_no_staying_server_would_preserve() {
 fn a_replica_of_a_stopping_shard_leaves_only_if_it_is_the_first() {
     check(|| Case::of_replica(2, 0).with_all_stopping(), &[
         ("the first", |_| {}, Stop),
-        ("more hooks may begin", |case| case.progress.since_last_hook = seconds(2), AwaitTurn),
-        ("no time for them", |case| {
+        ("all hooks have just begun", |case| case.progress.since_last_hook = seconds(0), Stop),
+        ("another may begin", |case| {
             case.progress.since_last_hook = seconds(2);
+            case.primary().mark = Mark::Staying;
+        }, AwaitTurn),
+        ("one is not ready", |case| case.report.replicas[0].mark = Mark::Starting, AwaitTurn),
+        ("no time to wait for it", |case| {
+            case.report.replicas[0].mark = Mark::Starting;
             case.progress.time_to_begin = seconds(0);
         }, Stop),
         ("the primary's old hook would not wait", |case| {
-            case.progress.since_last_hook = seconds(2);
+            case.report.replicas[0].mark = Mark::Starting;
             case.primary().mark = Mark::OldHook;
         }, Stop),
+        ("the primary has stopped during the pause", |case| {
+            case.report.primary = None;
+            case.progress.was_pausing = true;
+        }, GiveUp(WholeShardPrimary)),
         ("the other has left", Case::lose_replica, Wait(WholeShardPrimary)),
         ("the other has an old hook", |case| case.report.replicas[0].mark = Mark::OldHook, Wait(WholeShardPrimary)),
         ("the primary has an old hook", |case| {

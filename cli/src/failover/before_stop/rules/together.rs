@@ -7,13 +7,15 @@ use super::{Progress, Replica, Report, Role};
 use std::time::Duration;
 
 /// How long a replica waits, after the latest hook of the shard has begun, before it leaves. Hosts that are told to
-/// reboot together do not begin at the same instant, and a hook needs up to two seconds to find the Sentinels.
+/// reboot together do not begin at the same instant.
 pub(super) const GATHERING: Duration = Duration::from_secs(3);
 
 /// Whether a server is stopping, as far as the other servers' hooks can see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in super::super) enum Mark {
     Staying,
+    /// Stopping, but its hook is still discovering the shard, and cannot pause writes yet.
+    Starting,
     Stopping,
     /// Stopping, with the hook of release 0.1.6. That hook pauses no writes before its server leaves.
     OldHook,
@@ -23,7 +25,7 @@ pub(in super::super) enum Mark {
 
 impl Mark {
     pub(super) fn has_hook(self) -> bool {
-        matches!(self, Self::Stopping | Self::OldHook)
+        matches!(self, Self::Starting | Self::Stopping | Self::OldHook)
     }
 }
 
@@ -37,11 +39,25 @@ impl Report {
         self.replicas.iter().chain(own)
     }
 
+    fn marks(&self) -> impl Iterator<Item = Mark> {
+        let replicas = self.all_replicas().map(|one| one.mark);
+        replicas.chain(self.primary.as_ref().map(|one| one.mark))
+    }
+
     /// The number of servers that are known to be stopping.
     pub(in super::super) fn hooks(&self) -> usize {
-        let replicas = self.all_replicas().map(|one| one.mark);
-        let marks = replicas.chain(self.primary.as_ref().map(|one| one.mark));
-        marks.filter(|mark| mark.has_hook()).count()
+        self.marks().filter(|mark| mark.has_hook()).count()
+    }
+
+    /// Whether a replica has to wait before it leaves, because other hooks may still begin, or are not ready to extend
+    /// its pause of writes.
+    pub(super) fn is_gathering(&self, progress: &Progress) -> bool {
+        // A primary with the hook of release 0.1.6 does not wait, and would promote a stopping replica meanwhile.
+        let has_old_hook = self.primary.as_ref().map(|one| one.mark) == Some(Mark::OldHook);
+        let more_may_begin =
+            progress.since_last_hook < GATHERING && self.marks().any(|mark| !mark.has_hook());
+        let is_early = self.is_stopping_whole() && self.marks().any(|mark| mark == Mark::Starting);
+        (more_may_begin || is_early) && !has_old_hook && !progress.time_to_begin.is_zero()
     }
 
     /// Whether the primary accepts writes that no staying server would preserve. A replica with priority 0 preserves
@@ -58,7 +74,7 @@ impl Report {
     /// Whether writes have to be paused now: the whole shard is stopping, and a replica has left.
     pub(in super::super) fn must_pause(&self, progress: &Progress) -> bool {
         let is_present = |one: &&Replica| match one.mark {
-            Mark::Stopping | Mark::Unknown => true,
+            Mark::Starting | Mark::Stopping | Mark::Unknown => true,
             Mark::Staying => self.stays(one),
             // Count this replica as gone already, since it leaves without pausing writes.
             Mark::OldHook => false,
