@@ -11,7 +11,8 @@ from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from stops import Application, Systemd
+import reboots
+from stops import LONG_PAUSE_S, Application, Systemd
 from support import deployed, is_primary, redis_lock
 
 from testkit import Proxy, flavours, wait_until
@@ -23,10 +24,11 @@ class Plain(Replicated):
 
     is_secured = True
     sync_delay_s = 5
+    persistence = "appendonly yes"
 
     def _start_protected(self, *lines, needs_replicas=False):
         needed = (self.replicas + 1) // 2 * needs_replicas
-        lines += ("appendonly yes", f"repl-diskless-sync-delay {self.sync_delay_s}")
+        lines += (self.persistence, f"repl-diskless-sync-delay {self.sync_delay_s}")
         return super()._start_protected(*lines, f"min-replicas-to-write {needed}")
 
 
@@ -75,6 +77,14 @@ class SentinelOfTwo(Sentinel):
 
 class SentinelOfFive(Sentinel):
     replicas = 4
+
+
+class SentinelWithSnapshots(Sentinel):
+    persistence = "save 3600 1"
+
+
+class ClusterWithSnapshots(Cluster):
+    persistence = "save 3600 1"
 
 
 class StockCluster(Cluster):
@@ -126,6 +136,21 @@ def barred_replicas(shard, systemd):
 def all_at_once(shard, systemd):
     with systemd.restarting(*shard.servers):
         pass
+
+
+def replicas_first_without_client_list(shard, systemd):
+    reboots.deny(shard, "client|list")
+    replicas_first(shard, systemd)
+
+
+def replicas_first_with_old_hooks_on_the_replicas(shard, systemd):
+    systemd.with_old_hook = shard.servers[1:]
+    replicas_first(shard, systemd)
+
+
+def replicas_first_with_old_hooks_on_the_primary(shard, systemd):
+    systemd.with_old_hook = shard.servers[:1]
+    replicas_first(shard, systemd)
 
 
 def hook_on_the_primary_alone(shard, systemd):
@@ -236,13 +261,13 @@ def bare_failover(shard, systemd):
 
 
 def whole_shard_in_reverse(shard, systemd, successor=1):
-    """Follows the pages. The server that stopped last runs alone until it is the primary."""
+    """Follows the pages for stops one after another. The last one runs alone until it is promoted."""
     first, second, last = shard.servers
     shard.servers[successor].call("CONFIG", "SET", "replica-priority", 1)
     for server in shard.servers:
         systemd.stop(server)
     last.start_again()
-    wait_until("the only server is the primary", partial(is_primary, last), interval=0.2)
+    reboots.await_promotion(last)
     second.start_again()
     first.start_again()
 
@@ -280,7 +305,7 @@ def edited_file(shard, systemd):
         assert is_undone == bool(systemd.hooked)
 
 
-# With the hook, these cost no quiet time, no lock and no write.
+# With the hook, these cost no long pause, no lock and no write.
 CHEAP = [
     *((all_at_once, layout) for layout in (Sentinel, Cluster, SentinelOfFive)),
     *((replicas_first, layout) for layout in (Sentinel, Cluster, SentinelOfFive, ClusterOfFive)),
@@ -294,6 +319,36 @@ CHEAP = [
     (edited_file, Sentinel),
     (slow_final_save, Sentinel),
     (primary_restarts, SentinelOfTwo),
+    (replicas_first_without_client_list, Sentinel),
+    (replicas_first_with_old_hooks_on_the_replicas, Sentinel),
+    (replicas_first_with_old_hooks_on_the_primary, Sentinel),
+    *((reboots.one_replica_stays, layout) for layout in (Sentinel, Cluster)),
+    (reboots.the_primary_stays, Sentinel),
+    (reboots.hooks_die_during_their_pause, Sentinel),
+]
+# With the hook, these cost a quiet time, but no write.
+WHOLE_SHARD = [
+    *((reboots.reboot, layout) for layout in (Sentinel, SentinelWithSnapshots, SentinelOfFive)),
+    *((reboots.reboot, layout) for layout in (Cluster, ClusterWithSnapshots)),
+    *((reboots.reboot_a_second_apart, layout) for layout in (Sentinel, Cluster)),
+    (reboots.reboot_without_client_list, Sentinel),
+]
+# The same, but the outage takes about a lease or more, so the lock may expire.
+LONG_OUTAGE = [
+    (reboots.reboot, SentinelOfTwo),
+    *(
+        (reboots.reboot_and_the_first_is_promoted, layout)
+        for layout in (Sentinel, SentinelWithSnapshots, Cluster)
+    ),
+    *((reboots.reboot_with_the_sentinels, layout) for layout in (Sentinel, SentinelWithSnapshots)),
+    (reboots.reboot_with_old_hooks_on_the_primary, Sentinel),
+]
+# Long outages in which a replica can leave before writes are paused. That costs the writes until the
+# primary's hook has noticed and the primary has stopped: at most the five of half a second.
+UNANNOUNCED = [
+    (reboots.reboot_with_old_hooks_on_the_replicas, Sentinel),
+    (reboots.reboot_with_old_hooks_on_all_but_one_replica, Sentinel),
+    (reboots.reboot_without_the_right_to_pause, Sentinel),
 ]
 # In these the hook only has to do no harm.
 COSTLY = [
@@ -314,6 +369,8 @@ QUICK = [
     (sentinel_stops_too, Sentinel, "valkey"),
     (unfinished_files, Cluster, "valkey"),
     (barred_replicas, Cluster, "valkey"),
+    (reboots.reboot, Sentinel, "redis"),
+    (reboots.reboot, ClusterWithSnapshots, "valkey"),
 ]
 
 
@@ -323,7 +380,7 @@ def measure(options, case, has_hook, journal):
     times = {"timeout_s": 30, "sync_delay_s": 1} if options.quick else {"timeout_s": 5}
     with deployed(layout, flavour, **times) as shard:
         application = Application(shard)
-        systemd = Systemd(options.program, shard, has_hook)
+        systemd = Systemd(options.program, options.old, shard, has_hook)
         try:
             event(shard, systemd)
             return application.cost()
@@ -339,12 +396,16 @@ def passes(options, case):
         cost = measure(options, case, True, journal)
         results.append(f"with the hook: {cost}")
         if (event, layout) in CHEAP:
-            assert not (cost.had_quiet_time or cost.lost_lock or cost.lost_writes)
+            assert not (cost.pause_s >= LONG_PAUSE_S or cost.lost_lock or cost.lost_writes)
+        if (event, layout) in WHOLE_SHARD + LONG_OUTAGE:
+            assert not cost.lost_writes
         if not options.quick:
             without = measure(options, case, False, journal)
             results.append(f"without: {without}")
-            assert without.lost_lock or not cost.lost_lock
-            assert cost.lost_writes <= without.lost_writes
+            if (event, layout) not in LONG_OUTAGE + UNANNOUNCED:
+                assert without.lost_lock or not cost.lost_lock
+            slack = 5 if (event, layout) in UNANNOUNCED else 0
+            assert cost.lost_writes <= without.lost_writes + slack
     except Exception:
         traceback.print_exc(file=sys.stdout)
         has_passed = False
@@ -357,12 +418,17 @@ def passes(options, case):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=Path, help="absolute path of redis-lock")
+    parser.add_argument("--old", type=Path, help="absolute path of redis-lock 0.1.6")
     parser.add_argument("--quick", action="store_true", help="a few cases, only with the hook")
     parser.add_argument("--verbose", action="store_true", help="show what the hooks print")
     parser.add_argument("--on", nargs="*", help="run every case on these servers, or on `all`")
     parser.add_argument("-k", nargs="*", default=[""], help="run the cases with any of these words")
     options = parser.parse_args()
-    everything = [(*case, kind) for kind in ("redis", "valkey") for case in CHEAP + COSTLY]
+    listed = CHEAP + WHOLE_SHARD + LONG_OUTAGE + UNANNOUNCED + COSTLY
+    if not options.old and not options.quick:
+        print("skipping the cases with old hooks, which need --old")
+        listed = [case for case in listed if "old_hooks" not in case[0].__name__]
+    everything = [(*case, kind) for kind in ("redis", "valkey") for case in listed]
     names = ["" if name == "all" else name for name in options.on or []]
     servers = [server for name in names for server in flavours.installed(name)]
     cases = dict.fromkeys(

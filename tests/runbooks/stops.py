@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import signal
 import subprocess
 import threading
 import time
@@ -15,12 +16,13 @@ from testkit.deployments import PASSWORD, Monitored, Sharded
 HELD = "{k}held"
 WRITES = "{k}writes"
 LEASE_MS = 30000
+# Far above the usual pause, and far below a quiet time.
+LONG_PAUSE_S = 10
 
 
 @dataclass
 class Cost:
     pause_s: float
-    had_quiet_time: bool
     lost_lock: bool
     lost_writes: int
 
@@ -47,6 +49,7 @@ class Application:
         self.safe_until = 0
         self.is_over = threading.Event()
         self.worker = ThreadPoolExecutor(1).submit(self.work)
+        wait_until("the first write", lambda: self.writes or self.worker.done())
 
     def primary_port(self):
         if isinstance(self.shard, Monitored):
@@ -85,33 +88,44 @@ class Application:
         pause_s = max(end - start for start, end in zip(self.grants, ends, strict=True))
         return Cost(
             pause_s,
-            had_quiet_time=pause_s * 1000 > self.shard.max_ttl_ms,
             lost_lock=primary.lock(HELD)["token"] != self.token,
             lost_writes=len(self.writes.difference(primary.call("SMEMBERS", WRITES))),
         )
 
 
 class Systemd:
-    """Runs the hook before it stops one of the servers in `hooked`."""
+    """Runs the hook before it stops one of the servers in `hooked`.
 
-    def __init__(self, program, shard, has_hook):
-        self.program, self.shard = program, shard
+    For the servers in `with_old_hook`, that is the hook of `old_program`.
+    """
+
+    def __init__(self, program, old_program, shard, has_hook):
+        self.program, self.old_program, self.shard = program, old_program, shard
         self.hooked = shard.servers if has_hook else []
+        self.with_old_hook = []
         self.journal = []
+        self.hooks, self.exits = [], {0, 1}
 
     def run_hook(self, server):
         clean = {name: value for name, value in os.environ.items() if not name.startswith("REDIS")}
+        program = self.old_program if server in self.with_old_hook else self.program
         started = time.monotonic()
         with subprocess.Popen(
-            [self.program, "failover", "--before-stop", "--url", f"redis://{server}"],
+            [program, "failover", "--before-stop", "--url", f"redis://{server}"],
             env={**clean, **self.shard.login},
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
         ) as hook:
+            self.hooks.append(hook)
             for line in hook.stdout:
                 self.journal.append(f"{server} {time.monotonic() - started:4.1f} s: {line.strip()}")
-        assert hook.returncode in (0, 1), hook.returncode
+        assert hook.returncode in self.exits, hook.returncode
+
+    def kill_hooks(self):
+        self.exits.add(-signal.SIGKILL)
+        for hook in self.hooks:
+            hook.kill()
 
     def has_logged(self, words):
         return any(words in line for line in self.journal)

@@ -1,0 +1,161 @@
+"""Events for stop_hook.py in which several hosts of a shard stop at once."""
+
+import contextlib
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from stops import WRITES
+from support import is_primary
+
+from testkit import wait_until
+from testkit.deployments import Monitored, Sharded
+
+# Longer than the hooks wait for a server of a stopping shard.
+BOOT_S = 6
+
+
+def stop_hosts(shard, systemd, sentinels=(), stagger_s=0):
+    """Stops every server, and then its host's Sentinel. Returns the servers in that order."""
+    stopped = []
+
+    def stop(number, server):
+        time.sleep(number * stagger_s)
+        systemd.stop(server)
+        stopped.append(server)
+        if sentinels:
+            sentinels[number].crash()
+
+    with ThreadPoolExecutor(len(shard.servers)) as threads:
+        list(threads.map(stop, range(len(shard.servers)), shard.servers))
+    return stopped
+
+
+def await_promotion(server):
+    def is_promoted():
+        # Sentinel closes the connections of the server that it promotes.
+        with contextlib.suppress(ConnectionError):
+            return is_primary(server)
+        return False
+
+    wait_until(f"{server} is the primary", is_promoted, interval=0.2)
+
+
+def stored_writes(shard, server):
+    with contextlib.closing(server.connect()) as client:
+        if isinstance(shard, Sharded):
+            client.call(["CONFIG", "SET", "cluster-allow-reads-when-down", "yes"])
+            client.call(["READONLY"])
+        return client.call(["SCARD", WRITES])
+
+
+def reboot(shard, systemd, stagger_s=0):
+    """Every server has stored every write, so it does not matter which of them is back first."""
+    primary, *replicas = shard.servers
+    stop_hosts(shard, systemd, stagger_s=stagger_s)
+    primary.start_again()
+    wanted = stored_writes(shard, primary)
+    primary.crash()
+    for replica in replicas:
+        replica.start_again()
+    stored = [stored_writes(shard, replica) for replica in replicas]
+    primary.start_again()
+    if systemd.hooked:
+        assert wanted > 0
+        assert stored == [wanted] * len(replicas), f"{stored} of {wanted} writes"
+
+
+def reboot_a_second_apart(shard, systemd):
+    reboot(shard, systemd, stagger_s=1)
+
+
+def reboot_without_client_list(shard, systemd):
+    deny(shard, "client|list")
+    reboot(shard, systemd)
+
+
+def reboot_and_the_first_is_promoted(shard, systemd):
+    """The replica that stopped first is back first, and takes over if its layout allows that."""
+    stopped = stop_hosts(shard, systemd)
+    first = next(server for server in stopped if server is not shard.servers[0])
+    first.start_again()
+    if isinstance(shard, Monitored):
+        await_promotion(first)
+    else:
+        time.sleep(shard.timeout_s + BOOT_S)
+    for server in stopped:
+        if server is not first:
+            server.start_again()
+
+
+def reboot_with_the_sentinels(shard, systemd):
+    """The primary's host is back last, and the Sentinels prefer the replica that stopped first."""
+    primary = shard.servers[0]
+    stopped = stop_hosts(shard, systemd, shard.sentinels)
+    first, second = (server for server in stopped if server is not primary)
+    first.add_line("replica-priority 1")
+    for process in (first, second, *shard.sentinels[1:]):
+        process.start_again()
+    await_promotion(first)
+    primary.start_again()
+    shard.sentinels[0].start_again()
+
+
+def reboot_with_old_hooks(numbers, shard, systemd):
+    systemd.with_old_hook = [shard.servers[number] for number in numbers]
+    reboot_and_the_first_is_promoted(shard, systemd)
+
+
+def reboot_with_old_hooks_on_the_replicas(shard, systemd):
+    reboot_with_old_hooks([1, 2], shard, systemd)
+
+
+def reboot_with_old_hooks_on_the_primary(shard, systemd):
+    reboot_with_old_hooks([0], shard, systemd)
+
+
+def reboot_with_old_hooks_on_all_but_one_replica(shard, systemd):
+    reboot_with_old_hooks([0, 1], shard, systemd)
+
+
+def reboot_without_the_right_to_pause(shard, systemd):
+    deny(shard, "client|pause")
+    reboot_and_the_first_is_promoted(shard, systemd)
+    assert systemd.has_logged("cannot pause the writes") == bool(systemd.hooked)
+
+
+def reboot_of(servers, systemd):
+    def reboot_one(server):
+        systemd.stop(server)
+        time.sleep(BOOT_S)
+        server.start_again()
+
+    with ThreadPoolExecutor(len(servers)) as threads:
+        list(threads.map(reboot_one, servers))
+    assert not systemd.has_logged("the whole shard is stopping")
+
+
+def one_replica_stays(shard, systemd):
+    reboot_of(shard.servers[:-1], systemd)
+
+
+def the_primary_stays(shard, systemd):
+    reboot_of(shard.servers[1:], systemd)
+
+
+def hooks_die_during_their_pause(shard, systemd):
+    if not systemd.hooked:
+        return
+    primary, replica, leaving = shard.servers
+    leaving.crash()
+    with ThreadPoolExecutor(2) as threads:
+        hooks = [threads.submit(systemd.run_hook, server) for server in (primary, replica)]
+        wait_until("writes are paused", lambda: systemd.has_logged("the whole shard is stopping"))
+        systemd.kill_hooks()
+        for hook in hooks:
+            hook.result()
+
+
+def deny(shard, command):
+    for server in shard.servers:
+        server.call("ACL", "SETUSER", "maintainer", f"-{command}")
+        server.call("CONFIG", "REWRITE")
