@@ -261,7 +261,7 @@ def bare_failover(shard, systemd):
 
 
 def whole_shard_in_reverse(shard, systemd, successor=1):
-    """Follows the pages for stops one after another. The last one runs alone until it is promoted."""
+    """Follows the pages for stops in sequence. The last server runs alone until it is promoted."""
     first, second, last = shard.servers
     shard.servers[successor].call("CONFIG", "SET", "replica-priority", 1)
     for server in shard.servers:
@@ -343,8 +343,8 @@ LONG_OUTAGE = [
     *((reboots.reboot_with_the_sentinels, layout) for layout in (Sentinel, SentinelWithSnapshots)),
     (reboots.reboot_with_old_hooks_on_the_primary, Sentinel),
 ]
-# Long outages in which a replica can leave before writes are paused. That costs the writes until the
-# primary's hook has noticed and the primary has stopped: at most the five of half a second.
+# Long outages in which a replica can leave before writes are paused. That costs the writes until
+# the primary's hook has noticed and the primary has stopped: at most the five of half a second.
 UNANNOUNCED = [
     (reboots.reboot_with_old_hooks_on_the_replicas, Sentinel),
     (reboots.reboot_with_old_hooks_on_all_but_one_replica, Sentinel),

@@ -25,6 +25,8 @@ use std::{process, thread};
 
 const NEEDED: &str = "min-replicas-to-write";
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long after its poll a replica may still leave. Any later, another replica's turn could begin before it has left.
+const TURN_MARGIN: Duration = Duration::from_millis(500);
 
 /// The number of steps in a failover that can each take a full timeout: the replicas catch up, one is promoted, it
 /// accepts the old primary's `LOCK.QUIET PROOF`, and the other replicas follow it.
@@ -126,7 +128,11 @@ fn prepare(target: &Target, options: &Options) -> Result<()> {
         return hook.dry_run();
     };
     mark.set_ready();
-    hook.follow_rules(start, info.replicas().count())
+    let outcome = hook.follow_rules(start, info.replicas().count());
+    if let Some(pause) = hook.pause {
+        pause.leave();
+    }
+    outcome
 }
 
 impl Hook {
@@ -162,10 +168,7 @@ impl Hook {
         let (mut most_hooks, mut last_hook) = (1, start);
         let mut has_caught_up = false;
         loop {
-            let shard = self.observer.observe_with(|| {
-                // A lasting failure is reported by `keep_paused`.
-                let _ = self.pause.as_mut().map(Pause::renew);
-            });
+            let shard = self.observer.observe();
             let now = Instant::now();
             if shard.hooks() > most_hooks {
                 (most_hooks, last_hook) = (shard.hooks(), now);
@@ -189,13 +192,11 @@ impl Hook {
             let step = next_step(&shard, &progress);
             has_caught_up &= shard.is_stopping_whole() && !matches!(step, Step::Wait(_));
             self.keep_paused(has_caught_up || shard.must_pause(&progress))?;
-            // Poll again after catching up, since this replica's turn may have passed meanwhile.
-            if matches!(step, Step::Stop | Step::GiveUp(_))
-                && !has_caught_up
-                && self.catch_up_if_needed(&shard)
-            {
-                has_caught_up = true;
-                continue;
+            if matches!(step, Step::Stop | Step::GiveUp(_)) && !has_caught_up {
+                has_caught_up = self.catch_up_if_needed(&shard);
+                if has_caught_up && now.elapsed() > TURN_MARGIN {
+                    continue;
+                }
             }
             match step {
                 Step::Stop if self.has_failed_steps => {
@@ -234,35 +235,34 @@ impl Hook {
         }
     }
 
-    /// Begins or extends the pause of writes if `is_wanted`, and otherwise lets it expire. Fails if the primary refuses
+    /// Begins or keeps the pause of writes if `is_wanted`, and otherwise lets it expire. Fails if the primary refuses
     /// the pause. The server then stops at once, as it would without the hook.
     fn keep_paused(&mut self, is_wanted: bool) -> Result<()> {
         let earlier = self.pause.take();
-        self.pause = self
-            .observer
-            .primary_node()
-            .filter(|_| is_wanted)
-            .map(|primary| {
-                earlier
-                    .filter(|pause| pause.is_of(&primary))
-                    .unwrap_or_else(|| Pause::of(primary))
-            });
-        match self.pause.as_mut().map(Pause::renew) {
+        let Some(primary) = self.observer.primary_node().filter(|_| is_wanted) else {
+            return Ok(());
+        };
+        let earlier = earlier.filter(|pause| pause.is_of(&primary));
+        match earlier.map_or_else(|| Pause::begin(primary), Ok) {
+            Ok(pause) => self.pause = Some(pause),
             // The primary may just have stopped, which the next poll shows.
-            Some(Err(failure)) if failure.status != status::UNREACHABLE => Err(failure),
-            _ => Ok(()),
+            Err(failure) if failure.status == status::UNREACHABLE => {}
+            Err(failure) => return Err(failure),
         }
+        Ok(())
     }
 
-    /// If the whole shard is stopping, pauses writes, so that this replica can leave with all of them. The other hooks
-    /// extend the pause when they see that it has left. Returns whether the replica has caught up under a pause.
-    fn catch_up_if_needed(&self, shard: &Report) -> bool {
-        let is_needed = matches!(shard.role, Role::Replica { state, .. } if state.is_linked)
-            && shard.is_stopping_whole();
-        let Some(primary) = self.observer.primary_node().filter(|_| is_needed) else {
+    /// If the whole shard is stopping, pauses writes, so that this replica can leave with all of them. Returns whether
+    /// the replica has caught up under a pause.
+    fn catch_up_if_needed(&mut self, shard: &Report) -> bool {
+        let is_linked = matches!(shard.role, Role::Replica { state, .. } if state.is_linked);
+        if !is_linked || !shard.is_stopping_whole() {
             return false;
-        };
-        let outcome = Pause::of(primary).catch_up(self.node.clone());
+        }
+        let outcome = self.keep_paused(true).and_then(|()| match &mut self.pause {
+            Some(pause) => pause.await_replica(self.node.clone()),
+            None => Err(Failure::failed(Obstacle::NoPrimary)),
+        });
         outcome
             .map_err(|failure| report(format!("WARNING: {failure}")))
             .is_ok()

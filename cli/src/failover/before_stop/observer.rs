@@ -75,11 +75,6 @@ impl Observer {
     }
 
     pub(super) fn observe(&mut self) -> Report {
-        self.observe_with(|| {})
-    }
-
-    /// Like [`Self::observe`], but calls `on_repeat` whenever the poll has to be repeated.
-    pub(super) fn observe_with(&mut self, mut on_repeat: impl FnMut()) -> Report {
         loop {
             let deadline = Instant::now() + REPLY_TIMEOUT;
             self.servers.send();
@@ -94,7 +89,6 @@ impl Observer {
             if !self.add_new_addresses() && Instant::now() < deadline {
                 return self.report();
             }
-            on_repeat();
         }
     }
 

@@ -5,43 +5,65 @@
 
 use crate::connect::Node;
 use crate::deployment::{Server, wait_for};
+use crate::failover::procedure::interruptions;
 use crate::failure::Result;
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
+use std::thread;
 use std::time::Duration;
 
-/// Longer than the observer's `REPLY_TIMEOUT`, so that the pause lasts while the hooks wait for a silent server.
-const LENGTH_MS: u32 = 2_500;
+/// Short, since a pause also blocks Sentinel's connection, and Sentinel replaces a primary that stays silent.
+const LENGTH_MS: u32 = 1_000;
+/// Longer than the observer's `REPLY_TIMEOUT`, which the other hooks need to notice a replica that saves as it stops.
+const LAST_LENGTH_MS: u32 = 2_500;
+const RENEWAL_INTERVAL: Duration = Duration::from_millis(100);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// A pause that is renewed until this is dropped. A thread does that, since a poll can block for seconds.
 pub(super) struct Pause {
     primary: Server,
+    _renewals: Sender<()>,
 }
 
 impl Pause {
-    pub(super) fn of(primary: Node) -> Self {
-        Self {
-            primary: Server::new(primary),
-        }
+    pub(super) fn begin(node: Node) -> Result<Self> {
+        let mut primary = Server::new(node.clone());
+        extend(&mut primary, LENGTH_MS)?;
+        let (sender, dropped) = mpsc::channel();
+        thread::spawn(move || {
+            let _ = interruptions().thread_block();
+            let mut primary = Server::new(node);
+            while dropped.recv_timeout(RENEWAL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                let _ = extend(&mut primary, LENGTH_MS);
+            }
+        });
+        Ok(Self {
+            primary,
+            _renewals: sender,
+        })
     }
 
     pub(super) fn is_of(&self, primary: &Node) -> bool {
         self.primary.node.to_string() == primary.to_string()
     }
 
-    /// Begins the pause, or extends it.
-    pub(super) fn renew(&mut self) -> Result<()> {
-        let request = ("CLIENT", "PAUSE", LENGTH_MS, "WRITE");
-        let outcome = self.primary.call_idempotent(request).map(drop);
-        outcome.map_err(|failure| failure.context("cannot pause the writes of a stopping shard"))
-    }
-
-    /// Pauses writes, and waits until `server` has all those that the primary has accepted.
-    pub(super) fn catch_up(&mut self, server: Node) -> Result<()> {
-        self.renew()?;
+    /// Waits until `replica` has every write that the primary has accepted.
+    pub(super) fn await_replica(&mut self, replica: Node) -> Result<()> {
         let offset = self.primary.info()?.offset();
-        let mut server = Server::new(server);
+        let mut replica = Server::new(replica);
         wait_for("the primary's last writes", CATCH_UP_TIMEOUT, || {
-            self.renew()?;
-            Ok((server.info()?.offset() >= offset).then_some(()))
+            Ok((replica.info()?.offset() >= offset).then_some(()))
         })
     }
+
+    /// Makes the pause outlast this hook, until its server has stopped and the other hooks have noticed that.
+    pub(super) fn leave(mut self) {
+        let _ = extend(&mut self.primary, LAST_LENGTH_MS);
+    }
+}
+
+fn extend(primary: &mut Server, ms: u32) -> Result<()> {
+    let outcome = primary.call_idempotent(("CLIENT", "PAUSE", ms, "WRITE"));
+    outcome
+        .map(drop)
+        .map_err(|failure| failure.context("cannot pause the writes of a stopping shard"))
 }

@@ -248,6 +248,9 @@ fn as_primary(report: &Report, primary: &Primary, progress: &Progress) -> Step {
     let round = Duration::from_secs(primary.connected as u64);
     let replica_may_leave = report.replicas.iter().any(|one| one.mark.has_hook())
         && (progress.stable_for < GATHERING + round || report.is_gathering(progress));
+    // If the whole shard is stopping, a replica always goes first. This hook could not pause writes during its checks.
+    let is_ready = |one: &Replica| one.mark == Mark::Stopping && !one.has_unfinished_file;
+    let replica_will_leave = report.is_stopping_whole() && report.replicas.iter().any(is_ready);
     if matches!(report.layout, Layout::Plain) {
         Step::GiveUp(Obstacle::ClientsWouldStay)
     } else if report.sentinels().iter().any(is_replacing) {
@@ -260,7 +263,7 @@ fn as_primary(report: &Report, primary: &Primary, progress: &Progress) -> Step {
         Step::Wait(Obstacle::WholeShard)
     } else if let Some(obstacle) = obstacle_to_failover(report, primary, progress) {
         Step::Wait(obstacle)
-    } else if progress.stable_for < round || replica_may_leave {
+    } else if progress.stable_for < round || replica_may_leave || replica_will_leave {
         Step::AwaitTurn
     } else if !progress.is_checked {
         Step::Check

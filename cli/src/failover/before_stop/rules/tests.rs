@@ -209,8 +209,13 @@ fn a_replica_waits_until_it_can_be_spared() {
 #[rustfmt::skip]
 fn a_primary_pauses_writes_that_no_staying_server_would_preserve() {
     check(|| Case::of_primary(2).with_all_stopping(), &[
-        ("the replicas may still leave", |case| case.progress.stable_for = seconds(4), AwaitTurn),
-        ("a replica's hook is not ready", |case| case.report.replicas[0].mark = Mark::Starting, AwaitTurn),
+        ("a replica goes first", |_| {}, AwaitTurn),
+        ("their hooks are not ready", |case| case.report.replicas.fill(Replica { mark: Mark::Starting, ..REPLICA }), AwaitTurn),
+        ("one stays, and the other may still leave", |case| {
+            case.report.replicas[0].mark = Mark::Staying;
+            case.progress.stable_for = seconds(4);
+        }, AwaitTurn),
+        ("one stays, and the other does not leave", |case| case.report.replicas[0].mark = Mark::Staying, HandOver),
         ("a replica has left", Case::lose_replica, Wait(WholeShard)),
         ("it is saving", Case::freeze_replica, Wait(WholeShard)),
         ("it left before this hook began", |case| {
@@ -239,7 +244,7 @@ fn a_primary_pauses_writes_that_no_staying_server_would_preserve() {
             case.report.replicas.fill(Replica { mark: Mark::Unknown, ..REPLICA });
             case.progress.stable_for = seconds(4);
         }, HandOver),
-        ("a third replica is gone for good", |case| case.report.known = 3, HandOver),
+        ("a third replica is gone for good", |case| case.report.known = 3, AwaitTurn),
         ("writes are refused anyway", |case| {
             case.lose_replica();
             case.lose_replica();
