@@ -275,6 +275,7 @@ COMMIT_0.1.2 := c3d81f5
 COMMIT_0.1.3 := 7cd4e72
 COMMIT_0.1.4 := 608234c
 COMMIT_0.1.5 := 77c9c2d
+COMMIT_0.1.6 := f6ac935
 commit = $(or $(COMMIT_$(1)),$(1))
 
 # The module of a release, a tag or a commit. tar -m makes the sources newer than what cargo has built from another one.
@@ -343,9 +344,16 @@ test-runbooks: servers $(RELEASES)/0.1.1/$(LIBRARY) $(RELEASES)/$(LAST)/$(LIBRAR
 .PHONY: test-stop-hook
 STOP_HOOK = PYTHONPATH=tools python3 tests/runbooks/stop_hook.py "$(abspath $(TARGET))/debug/redis-lock"
 test-stop-hook: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/debug/$(LIBRARY))
-test-stop-hook: servers ## Compare stops with and without the stop hook
+test-stop-hook: servers $(RELEASES)/0.1.6-command ## Compare stops with and without the stop hook
 	cargo build --locked --workspace --lib --bins --tests
-	$(STOP_HOOK) --on $(ON)
+	$(STOP_HOOK) --old "$(abspath $(RELEASES))/0.1.6-command" --on $(ON)
+
+# The redis-lock command of a release.
+$(RELEASES)/%-command:
+	source=$$(mktemp -d) && git archive $(call commit,$*) | tar -xm -C "$$source" && \
+	  CARGO_PROFILE_DEV_DEBUG=false cargo build --locked --manifest-path "$$source/Cargo.toml" --target-dir $(RELEASES) -p redis-lock-cli --bin redis-lock && \
+	  rm -r "$$source"
+	mv $(RELEASES)/debug/redis-lock $@
 
 # These two need root, or sudo. SEEDS=1-25 runs a long history of each layout for each seed, LAYOUTS="sentinel quorum3" only these.
 .PHONY: test-partitions gaps
