@@ -2,7 +2,9 @@
 //!
 //! The hook cannot prevent the shutdown. If it fails or gives up, the server stops as it would without the hook.
 
+mod marks;
 mod observer;
+mod pause;
 mod poller;
 mod promotion;
 mod rules;
@@ -16,12 +18,15 @@ use crate::deployment::Server;
 use crate::failure::{Failure, Result, report, status};
 use crate::reply::text_field;
 use observer::{Observer, id};
-use rules::{Layout, Obstacle, Progress, Role, Step, next_step};
+use pause::Pause;
+use rules::{Layout, Obstacle, Progress, Report, Role, Step, next_step};
 use std::time::{Duration, Instant};
 use std::{process, thread};
 
 const NEEDED: &str = "min-replicas-to-write";
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long after its poll a replica may still leave. Any later, another replica's turn could begin before it has left.
+const TURN_MARGIN: Duration = Duration::from_millis(500);
 
 /// The number of steps in a failover that can each take a full timeout: the replicas catch up, one is promoted, it
 /// accepts the old primary's `LOCK.QUIET PROOF`, and the other replicas follow it.
@@ -43,6 +48,8 @@ struct Hook {
     votes_at: Instant,
     /// Whether a step failed after the primary had moved.
     has_failed_steps: bool,
+    /// The pause of writes that this hook is renewing.
+    pause: Option<Pause>,
 }
 
 pub(super) fn run(target: &Target, options: &Options) -> Result<()> {
@@ -67,7 +74,8 @@ fn exit_after(limit: Duration) {
 
 fn prepare(target: &Target, options: &Options) -> Result<()> {
     let reserve = (options.timeout / 3).max(MIN_STEP_TIMEOUT * FAILOVER_STEPS);
-    let latest_start = Instant::now() + options.timeout.saturating_sub(reserve);
+    let start = Instant::now();
+    let latest_start = start + options.timeout.saturating_sub(reserve);
 
     let node = target.seeds.first().cloned();
     let node = node.ok_or_else(|| Failure::failed("no server"))?;
@@ -91,11 +99,13 @@ fn prepare(target: &Target, options: &Options) -> Result<()> {
         announce(format!("nothing to do: {node} has {NEEDED} 0"));
         return Ok(());
     };
+    // A dry run sets no mark. It closes the connection, which other hooks would take for the hook of release 0.1.6.
+    let mark = (!options.dry_run).then(move || marks::Own::set(server));
 
     let blocked = (mode == Mode::Cluster).then(|| votes::blocked_for(&node));
     let votes_at = Instant::now() + blocked.flatten().unwrap_or_default();
-    let (target, own) = (target.clone(), node.clone());
-    let discover = move || Observer::new(&target, own, needed);
+    let (target, own, run_id) = (target.clone(), node.clone(), id(&info).to_owned());
+    let discover = move || Observer::new(&target, own, &run_id, needed);
     let observer = if mode == Mode::Cluster {
         discover()?
     } else {
@@ -112,12 +122,17 @@ fn prepare(target: &Target, options: &Options) -> Result<()> {
         latest_start,
         votes_at,
         has_failed_steps: false,
+        pause: None,
     };
-    if options.dry_run {
-        hook.dry_run()
-    } else {
-        hook.follow_rules()
+    let Some(mark) = mark else {
+        return hook.dry_run();
+    };
+    mark.set_ready();
+    let outcome = hook.follow_rules(start, info.replicas().count());
+    if let Some(pause) = hook.pause {
+        pause.leave();
     }
+    outcome
 }
 
 impl Hook {
@@ -139,16 +154,25 @@ impl Hook {
         Err(Failure::failed(obstacle))
     }
 
-    fn follow_rules(&mut self) -> Result<()> {
-        let mut progress = Progress::default();
+    /// `connected` is the number of replicas that this server had at the hook's `start`.
+    fn follow_rules(&mut self, start: Instant, connected: usize) -> Result<()> {
+        let mut progress = Progress {
+            most_replicas: connected,
+            ..Progress::default()
+        };
         // The result of the failover checks. It is discarded whenever `stable_since` is reset, since the checks may
         // have failed only because a replica was leaving.
         let mut checked: Option<Result<Checked>> = None;
         let (mut obstacle, mut obstacle_since) = (None, Instant::now());
         let (mut replicas, mut stable_since) = (0, Instant::now());
+        let (mut most_hooks, mut last_hook) = (1, start);
+        let mut has_caught_up = false;
         loop {
             let shard = self.observer.observe();
             let now = Instant::now();
+            if shard.hooks() > most_hooks {
+                (most_hooks, last_hook) = (shard.hooks(), now);
+            }
             let was_unstable = obstacle.is_some_and(|one| one != Obstacle::RecentVote);
             if was_unstable || shard.linked_replicas() != replicas {
                 (replicas, stable_since) = (shard.linked_replicas(), now);
@@ -160,9 +184,21 @@ impl Hook {
                 stable_for: now - stable_since,
                 has_served: progress.has_served || shard.is_serving(),
                 is_checked: checked.is_some(),
+                since_last_hook: now - last_hook,
+                most_replicas: progress.most_replicas.max(shard.all_replicas().count()),
+                was_pausing: self.pause.is_some(),
             };
             let previous = obstacle.take();
-            match next_step(&shard, &progress) {
+            let step = next_step(&shard, &progress);
+            has_caught_up &= shard.is_stopping_whole() && !matches!(step, Step::Wait(_));
+            self.keep_paused(has_caught_up || shard.must_pause(&progress))?;
+            if matches!(step, Step::Stop | Step::GiveUp(_)) && !has_caught_up {
+                has_caught_up = self.catch_up_if_needed(&shard);
+                if has_caught_up && now.elapsed() > TURN_MARGIN {
+                    continue;
+                }
+            }
+            match step {
                 Step::Stop if self.has_failed_steps => {
                     return Err(Failure::failed(
                         "the primary has moved, but a step above failed",
@@ -197,6 +233,39 @@ impl Hook {
             }
             thread::sleep(POLL_INTERVAL);
         }
+    }
+
+    /// Begins or keeps the pause of writes if `is_wanted`, and otherwise lets it expire. Fails if the primary refuses
+    /// the pause. The server then stops at once, as it would without the hook.
+    fn keep_paused(&mut self, is_wanted: bool) -> Result<()> {
+        let earlier = self.pause.take();
+        let Some(primary) = self.observer.primary_node().filter(|_| is_wanted) else {
+            return Ok(());
+        };
+        let earlier = earlier.filter(|pause| pause.is_of(&primary));
+        match earlier.map_or_else(|| Pause::begin(primary), Ok) {
+            Ok(pause) => self.pause = Some(pause),
+            // The primary may just have stopped, which the next poll shows.
+            Err(failure) if failure.status == status::UNREACHABLE => {}
+            Err(failure) => return Err(failure),
+        }
+        Ok(())
+    }
+
+    /// If the whole shard is stopping, pauses writes, so that this replica can leave with all of them. Returns whether
+    /// the replica has caught up under a pause.
+    fn catch_up_if_needed(&mut self, shard: &Report) -> bool {
+        let is_linked = matches!(shard.role, Role::Replica { state, .. } if state.is_linked);
+        if !is_linked || !shard.is_stopping_whole() {
+            return false;
+        }
+        let outcome = self.keep_paused(true).and_then(|()| match &mut self.pause {
+            Some(pause) => pause.await_replica(self.node.clone()),
+            None => Err(Failure::failed(Obstacle::NoPrimary)),
+        });
+        outcome
+            .map_err(|failure| report(format!("WARNING: {failure}")))
+            .is_ok()
     }
 
     /// Runs the failover. If a step fails after this server has become a replica, the error is reported but not
