@@ -27,7 +27,9 @@ def enable(everybody):
     first = everybody[0]
     first.call("ACL SETUSER maintainer '-config|get'")
     assert "the hook would not work" in first.fails(login + as_maintainer)
-    assert first.host.shell(f"sudo find /etc/redis-lock {folder} -type f") == f"{folder}/override.conf"
+    assert (
+        first.host.shell(f"sudo find /etc/redis-lock {folder} -type f") == f"{folder}/override.conf"
+    )
     first.call("ACL SETUSER maintainer '+config|get'")
     assert "can take over" in first.follow("setup.md", "sudo redis-lock setup --stop-hook")
 

@@ -44,7 +44,7 @@ def start_sentinel(reader, primary):
         lines += [f"sentinel announce-ip {reader.name}", "tls-replication yes"]
     reader.listen(26379, SENTINEL_CONFIGURATION)
     reader.add_lines(*lines, file=SENTINEL_CONFIGURATION)
-    reader.host.shell("sudo systemctl start redis-sentinel")
+    reader.host.shell("sudo systemctl enable --now redis-sentinel")
 
 
 def install_and_restart_no_server(reader, package):
@@ -76,7 +76,9 @@ def switch_file_on(reader):
     run_id = re.search(r"run_id:(\w+)", reader.follow(page, "INFO server"))[1]
     check = guide.block(page, "--before-aof").replace("RUN_ID", run_id)
     if reader.has_tls:
-        check = check.replace("_AUTH", "_AUTH,REDIS_LOCK_CACERT,REDIS_LOCK_CERT,REDIS_LOCK_CERT_KEY")
+        check = check.replace(
+            "_AUTH", "_AUTH,REDIS_LOCK_CACERT,REDIS_LOCK_CERT,REDIS_LOCK_CERT_KEY"
+        )
     reader.type(check)
     reader.follow(page, "CONFIG SET")
     for field, value in re.findall(r"`(aof_\w+):(\w+)`", guide.text(page)):
@@ -125,7 +127,10 @@ def remove(everybody):
         if len(everybody) > 1:
             reader.wait_for("master_link_status", "up")
         assert "redis-lock" not in reader.host.unit("redis-server", "ExecStop")
-        assert reader.host.shell("sudo find /etc -path '/etc/redis-lock*' -type f ! -name '*.bak'") == ""
+        assert (
+            reader.host.shell("sudo find /etc -path '/etc/redis-lock*' -type f ! -name '*.bak'")
+            == ""
+        )
         assert reader.call("MODULE LIST") == ""
         assert reader.call("GET data") == "kept"
         assert reader.call("ACL DRYRUN jobs PING") == "OK"

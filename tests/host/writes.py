@@ -13,7 +13,9 @@ def increment(reader):
     connection = socket.create_connection((reader.host.address, 6379), timeout=5)
     if reader.has_tls:
         context = ssl.create_default_context(cafile=reader.certificates / "ca.crt")
-        context.load_cert_chain(*(reader.certificates / f"client.{kind}" for kind in ("crt", "key")))
+        context.load_cert_chain(
+            *(reader.certificates / f"client.{kind}" for kind in ("crt", "key"))
+        )
         connection = context.wrap_socket(connection, server_hostname=reader.name)
     with connection, connection.makefile("rb") as replies:
         login = f"*2\r\n$4\r\nAUTH\r\n${len(PASSWORD)}\r\n{PASSWORD}\r\n"

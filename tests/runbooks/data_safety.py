@@ -267,6 +267,8 @@ def default_user_that_is_on(options, flavour):
         assert_refused(shell, "restricts FLUSHDB")
         rewrite_file(shell)
         assert_survives_restart(shell)
+        shell.server.call("EVAL", "redis.call('SORT', 'none', 'STORE', 'sorted')", 0)
+        assert "restricts SORT" in doctor(shell, 1)
 
     for keeps_file in (True, False):
         with host(options, flavour, *DURABLE, "user default on nopass ~* +@read") as shell:
@@ -334,6 +336,11 @@ def hidden_set_commands(options, flavour):
     with host(options, flavour, *DURABLE, hidden) as shell:
         assert "hides SREM" in doctor(shell, 1)
     with host(options, flavour, *DURABLE, hidden, "rename-command SPOP TAKE") as shell:
+        assert "hides SREM" in doctor(shell, 1)
+    # The doctor cannot see the command line.
+    with host(options, flavour, *DURABLE, hidden) as shell:
+        shell.server.options = ["--rename-command", "SPOP", "TAKE"]
+        shell.service("restart")
         assert "If SPOP has another name" in doctor(shell, 0)
         shell.server.call("SADD", "members", "a", "b")
         shell.server.call("TAKE", "members")

@@ -8,7 +8,16 @@ import shlex
 import subprocess
 import threading
 
-from support import SUDO, configure, deployed, has_data, is_plain, is_primary, redis_lock, store_data
+from support import (
+    SUDO,
+    configure,
+    deployed,
+    has_data,
+    is_plain,
+    is_primary,
+    redis_lock,
+    store_data,
+)
 
 from testkit import MODULE, ReplyError, Server, free_port, guide, temporary, wait_until
 from testkit.access import documented_rules
@@ -244,13 +253,13 @@ def remove(reader, deployment):
         assert "min-replicas-to-write 1, in" in plan, plan
         if isinstance(deployment, Monitored):
             assert "NOT YET" in configure(reader.options, server, "remove", "--yes", status=1)
-        if server is old:
+        if server is old and not is_plain(deployment):
             reader.type(old, guide.block("install.md", "--without-module"))
         server.process.terminate()
         server.process.wait(120)
         configure(reader.options, server, "remove", "--yes")
         server.start_again()
-        server.wait_until_synced()
+        deployment.wait_for_replicas()
         assert "lock_version" not in server.info("everything")
         assert {b"jobs", b"shop"} <= set(server.call("ACL", "USERS"))
     assert has_data(deployment.primary())

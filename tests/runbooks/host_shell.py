@@ -22,7 +22,9 @@ class HostShell:
 
     def run(self, text):
         """Returns the exit status and the output."""
-        text = text.replace("redis-lock setup", f"redis-lock setup --module {MODULES}/{MODULE.name}")
+        text = text.replace(
+            "redis-lock setup", f"redis-lock setup --module {MODULES}/{MODULE.name}"
+        )
         # sudo clears the environment, and the password is then the user's in the file.
         user = f" --user {self.user}" * bool(self.user)
         text = re.sub("redis-lock (setup|remove)", rf"\g<0> {self.config}{user}", text)

@@ -78,6 +78,7 @@ def cases():
         (set_up.adds_only_what_is_missing, redis),
         (set_up.logins, valkey),
         (set_up.unsaved_role, redis),
+        (set_up.without_a_failover, redis),
         (set_up.unfit_servers, redis),
         (set_up.shared_files, redis),
         (resharding.slot_open_on_replica, valkey),

@@ -200,6 +200,14 @@ def unsafe_restarts(options, flavour):
         server.call("CONFIG", "SET", "shutdown-on-sigterm", "default")
         assert_comes_back(options, server)
 
+    with stock(flavour, 'save ""', 'rename-command CONFIG ""') as server:
+        output = assert_refused(options, server, "SHUTDOWN SAVE")
+        server.add_line(re.search(r"append (.*) to the file", output)[1])
+        assert "Stop the server with SHUTDOWN SAVE" in apply(options, server)[1]
+        server.shut_down(save=True)
+        server.start_again()
+        assert has_data(server)
+
     with stock(flavour, 'save ""') as server:
         assert apply(options, server, "--force")[0] == [LIMITED, "tcp-keepalive 20"]
 
@@ -253,6 +261,20 @@ def unsaved_role(options, flavour):
         assert "PROBLEM" not in configure(options, server, "remove")
 
 
+def without_a_failover(options, flavour):
+    with stock(flavour, 'rename-command FAILOVER ""', "repl-diskless-sync-delay 0") as primary:
+        line = f"replicaof 127.0.0.1 {primary.port}"
+        with temporary(Installed, line, flavour=flavour, modules=()) as replica:
+            replica.wait_until_synced()
+            assert "set this server up last, with --force" in configure(options, primary, "setup")
+            for server, flags in ((replica, []), (primary, ["--force"])):
+                assert "only one replica" in apply(options, server, *flags)[1]
+                restart(server)
+                replica.wait_until_synced()
+            assert has_data(primary)
+            assert has_data(replica)
+
+
 def unfit_servers(options, flavour):
     with stock(flavour, "maxmemory 1gb", "maxmemory-policy allkeys-lru") as server:
         assert_refused(options, server, "evicts keys", ["setup"])
@@ -260,6 +282,8 @@ def unfit_servers(options, flavour):
         assert_refused(options, server, "evicts keys", ["setup"])
         server.add_line("maxmemory-policy noeviction")
 
+        coordinator = MODULE.with_name("libredis_quorum.so")
+        configure(options, server, "setup", "--module", coordinator, status=64)
         module = server.home / MODULE.name
         output = configure(options, server, "setup", "--module", module, status=1)
         assert "There is no module" in output, output
@@ -309,7 +333,9 @@ def doctor_finds_leftovers(options, flavour):
             server.add_line("requirepass new")
             restart(server)
             assert effect in warnings(server)
-            text = re.sub(r"(?m)^(user default .*)(nopass|#\w+)", r"\1>new", file_of(server).read_text())
+            text = re.sub(
+                r"(?m)^(user default .*)(nopass|#\w+)", r"\1>new", file_of(server).read_text()
+            )
             file_of(server).write_text(text)
             server.password = "new"
             restart(server)

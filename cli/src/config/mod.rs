@@ -4,7 +4,9 @@
 pub(crate) mod users;
 pub(crate) mod words;
 
-use crate::host::is_same_file;
+use crate::connect::Node;
+use crate::deployment::Info;
+use crate::host::{Process, is_same_file};
 use crate::text::shown;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -52,22 +54,37 @@ pub(crate) struct Config {
     /// The files and lines that could not be read, each with the reason. No message quotes a line, since lines can
     /// have passwords.
     pub(crate) faults: Vec<String>,
+    /// The running server's directory, which stands for any relative `dir` if the folder of the start is unknown.
+    known_dir: Option<PathBuf>,
     includes: usize,
 }
 
 impl Config {
     /// Reads the configuration of a server that is started in the folder `start`, with the command line `arguments`.
     pub(crate) fn read(path: &Path, start: &Path, arguments: &[String]) -> Self {
+        Self::read_from(path, start, None, arguments)
+    }
+
+    fn read_from(
+        path: &Path,
+        start: &Path,
+        known_dir: Option<&Path>,
+        arguments: &[String],
+    ) -> Self {
         let mut config = Self {
             path: path.to_owned(),
             files: Vec::new(),
             directives: Vec::new(),
             dir: start.to_owned(),
             faults: Vec::new(),
+            known_dir: known_dir.map(Path::to_owned),
             includes: 0,
         };
         config.add_file(path, Origin::MainFile);
         config.add_options(arguments);
+        if let Some(dir) = known_dir.filter(|_| config.last("dir").is_none()) {
+            dir.clone_into(&mut config.dir);
+        }
         if let Some(acl_file) = config.path_of("aclfile") {
             config.add_file(&acl_file, Origin::AclFile);
         }
@@ -77,11 +94,20 @@ impl Config {
     /// Like [`Self::read`], if the folder of the start is unknown. Tries `dir`, the working directory of the running
     /// server, and then the file's own folder.
     pub(crate) fn read_guessing(path: &Path, dir: Option<&Path>, arguments: &[String]) -> Self {
-        let from_dir = dir.and_then(|dir| {
-            let config = Self::read(path, dir, arguments);
-            (config.faults.is_empty() && is_same_file(&config.dir, dir)).then_some(config)
-        });
-        from_dir.unwrap_or_else(|| Self::read(path, path.parent().unwrap_or(path), arguments))
+        let from = |start| Self::read_from(path, start, dir, arguments);
+        let from_dir = dir.map(from).filter(|config| config.faults.is_empty());
+        from_dir.unwrap_or_else(|| from(path.parent().unwrap_or(path)))
+    }
+
+    /// Reads the configuration of a running server. `None` if it has no file, or if we may not inspect its process.
+    pub(crate) fn of(node: &Node, info: &Info) -> Option<Self> {
+        let process = Process::of(node, info)?;
+        let file = Some(info.field("config_file")).filter(|file| !file.is_empty())?;
+        Some(Self::read_guessing(
+            Path::new(file),
+            process.dir().as_deref(),
+            &process.arguments(),
+        ))
     }
 
     pub(crate) fn directives(&self) -> &[Directive] {
@@ -146,12 +172,19 @@ impl Config {
         self.dir.join(self.value_or("dbfilename", "dump.rdb"))
     }
 
-    /// Whether `rename-command` renames or disables this command.
+    /// The name that `rename-command` gives a command. It is empty if the command is disabled.
+    pub(crate) fn new_name(&self, command: &str) -> Option<&[u8]> {
+        self.all("rename-command")
+            .find_map(|line| match line.values.as_slice() {
+                [old, new] if old.text().eq_ignore_ascii_case(command) => {
+                    Some(new.bytes.as_slice())
+                }
+                _ => None,
+            })
+    }
+
     pub(crate) fn hides(&self, command: &str) -> bool {
-        let mut names = self
-            .all("rename-command")
-            .filter_map(|line| line.values.first());
-        names.any(|name| name.text().eq_ignore_ascii_case(command))
+        self.new_name(command).is_some()
     }
 
     /// Names the source of a directive for a message, as "in FILE" or "on the command line".
@@ -232,7 +265,11 @@ impl Config {
         match (name.as_str(), values.first()) {
             ("include", Some(pattern)) => self.include(pattern),
             // The server changes its directory at once, which affects the relative paths of later includes.
-            ("dir", Some(dir)) => self.dir = self.dir.join(dir.path()).components().collect(),
+            ("dir", Some(dir)) => {
+                let known = self.known_dir.clone().filter(|_| dir.path().is_relative());
+                self.dir =
+                    known.unwrap_or_else(|| self.dir.join(dir.path()).components().collect());
+            }
             _ => {}
         }
         self.directives.push(Directive {
@@ -368,6 +405,18 @@ mod tests {
             .map(|name| config.value_or(name, ""));
         assert_eq!(values, ["2", "3", "5", "a", "6"]);
         assert!(!config.has_snapshots());
+    }
+
+    #[test]
+    fn a_relative_dir_is_that_of_the_running_server() {
+        let files = [
+            ("main", "dir ./data\naclfile users"),
+            ("elsewhere/data/users", "user default off"),
+        ];
+        let (_, folder) = read(&files, &[]);
+        let dir = folder.path().join("elsewhere/data");
+        let config = Config::read_guessing(&folder.path().join("main"), Some(&dir), &[]);
+        assert_eq!(config.value_or("user", ""), "default");
     }
 
     #[test]

@@ -2,11 +2,11 @@
 
 use super::report::{HEALTHY, NextStart, Report};
 use super::{append_only, files};
+use crate::config::Config;
 use crate::connect::Node;
 use crate::deployment::discovery::{Known, Link};
 use crate::deployment::{Clock, Info, NOTE, Server};
 use crate::failure::{Result, status};
-use crate::host::Process;
 use crate::reply::{items, text, text_field};
 use redis::Value;
 
@@ -120,8 +120,7 @@ impl Member {
             append_only::examine(&mut member.server, info, &mut member.report);
         }
         if let Some(info) = &member.info
-            && let Some(config) =
-                Process::of(&member.server.node, info).and_then(|process| process.config(info))
+            && let Some(config) = Config::of(&member.server.node, info)
         {
             files::examine(&config, info, &mut member.report);
         }

@@ -26,7 +26,7 @@ pub(super) fn examine(coordinator: &mut Member) -> Option<(Vec<Member>, Cost)> {
     });
 
     in_parallel(nodes.iter_mut().zip(&listed), |(node, listed)| {
-        votes::check_rights(node, listed)
+        votes::check_rights(node, listed);
     });
     let others = nodes
         .iter_mut()

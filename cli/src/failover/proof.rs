@@ -110,7 +110,9 @@ fn exchange(server: &mut Server, command: impl ToRedisArgs) -> Result<Value> {
     };
     let failure = match refusal.split(' ').next() {
         Some("TRYAGAIN" | "LOADING") => Failure::new(status::UNREACHABLE, refusal),
-        Some("ERR") => Failure::failed(format!("its module is too old for proofs ({refusal})")),
+        Some("ERR") => Failure::failed(format!(
+            "its module is missing or too old for proofs ({refusal})"
+        )),
         _ => Failure::failed(refusal),
     };
     Err(failure.context(&server.node))

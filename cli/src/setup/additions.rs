@@ -147,11 +147,11 @@ impl Additions<'_> {
         let is_needed = running.is_replicated() || !syncs_every_write(config);
         // A `lock.max-ttl` line overrides the load argument.
         let pairs = line.iter().flat_map(|line| line.values.windows(2));
-        let argument = pairs.filter(|pair| {
+        let mut argument = pairs.filter(|pair| {
             pair.first()
                 .is_some_and(|name| name.bytes.eq_ignore_ascii_case(b"max-ttl"))
         });
-        let argument = argument.last().and_then(<[_]>::last);
+        let argument = argument.next_back().and_then(<[_]>::last);
         let saved = config
             .word(MAX_TTL)
             .or(argument)

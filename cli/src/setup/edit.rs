@@ -216,7 +216,7 @@ fn write_new(
     outcome.inspect_err(|_| drop(fs::remove_file(path)))
 }
 
-/// Copies the owner, the mode and the extended attributes, which hold POSIX ACLs and SELinux labels.
+/// Copies the owner, the mode and the extended attributes, which hold POSIX ACLs and security labels.
 fn copy_access(original: &Path, copy: &File) -> io::Result<()> {
     let metadata = fs::metadata(original)?;
     fchown(copy, Some(metadata.uid()), Some(metadata.gid()))?;

@@ -95,7 +95,9 @@ impl Instance {
             "commandstats",
             "lock",
         ];
-        let info = Info(server.call(("INFO", sections.as_slice()))?);
+        let info = Info(server.call(("INFO", sections.as_slice())).map_err(|failure| {
+            Failure::new(failure.status, format!("{failure}. The checks need INFO: name a user who may run it with --user"))
+        })?);
         let used = file_of(&server.node, &info)?;
         if !host::is_same_file(&used, path) {
             return Err(Failure::failed(format!(

@@ -51,7 +51,7 @@ pub(crate) struct Options {
     #[arg(
         long,
         value_name = "FILE",
-        default_value = "/usr/lib/redis/modules/libredis_lock.so"
+        default_value = "/usr/lib/redis/modules/libredis_lock.so", value_parser = module
     )]
     module: PathBuf,
     /// Instead, install the systemd drop-in that hands over before the server stops
@@ -67,6 +67,17 @@ fn max_ttl(text: &str) -> std::result::Result<Duration, String> {
         );
     }
     Ok(time)
+}
+
+/// A server does not start if `loadmodule` names another file, and `remove` recognises the line by this name.
+fn module(text: &str) -> std::result::Result<PathBuf, &'static str> {
+    let path = PathBuf::from(text);
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    if name.contains("libredis_lock") {
+        Ok(path)
+    } else {
+        Err("expected the file libredis_lock.so")
+    }
 }
 
 pub(crate) fn run(connection: &connect::Options, options: &Options) -> Result<u8> {

@@ -107,6 +107,8 @@ impl Plan {
                     .chain(["The plan is applied.".to_owned()])
                     .chain(next),
             )?;
+        } else if !self.earlier_steps.is_empty() {
+            print(["Nothing was changed. The step under NOT YET comes first."])?;
         } else {
             let next = next.map(|step| format!("After that: {step}"));
             print(

@@ -51,8 +51,8 @@ pub(super) fn check(config: &Config, running: &Running, plan: &mut Plan) {
         .collect();
     if !hidden.is_empty() {
         plan.warn(format!(
-            "rename-command hides {}, with which the module stores and replicates locks. Delete those lines, and use \
-             ACL rules instead.",
+            "rename-command hides {}, with which the module stores and replicates locks. See \"A renamed \
+             command\" in the manual's operations.md.",
             hidden.join(", ")
         ));
     }

@@ -5,6 +5,7 @@ use super::differences::undeclared_modules;
 use super::edit::Edit;
 use super::instance::Running;
 use super::plan::Plan;
+use super::replication::check_main_file;
 use crate::config::users::with_selectors;
 use crate::config::words::{Word, quote};
 use crate::config::{self, Config, Directive, File, Origin};
@@ -166,6 +167,13 @@ fn advise(config: &Config, running: Option<&Running>, has_changes: bool, plan: &
         plan.warn("No file loads the module. If the server's command line does, delete it there, with any --lock. options.");
     }
     if has_changes && running.is_watched() {
+        // The failover of the last step rewrites every server's file.
+        let is_ours = |line: &Directive| {
+            MODULES
+                .iter()
+                .any(|name| loads_module(line, name, Some(running)))
+        };
+        check_main_file(config, running, is_ours, plan);
         let failover = if running.info.is_primary() {
             "Run redis-lock failover --without-module. "
         } else {

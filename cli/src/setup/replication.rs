@@ -5,7 +5,7 @@ use super::differences::undeclared_modules;
 use super::instance::{Peer, Running};
 use super::plan::Plan;
 use super::settings::{MAX_LAG, MAX_TTL, MIN_REPLICAS, Settings};
-use crate::config::{Config, Origin};
+use crate::config::{Config, Directive, Origin};
 use crate::deployment::discovery::Supervisor;
 use crate::doctor;
 use crate::text::shown;
@@ -47,7 +47,7 @@ pub(super) fn check(config: &Config, running: &Running, plan: &mut Plan) {
     {
         plan.skip("whether Sentinels watch the server", failure);
     }
-    check_main_file(config, running, plan);
+    check_main_file(config, running, |_| false, plan);
     if !running.is_replicated() {
         return;
     }
@@ -60,15 +60,17 @@ pub(super) fn check(config: &Config, running: &Running, plan: &mut Plan) {
         match state.as_ref().map(|(_, settings)| settings.failure()) {
             Err(failure) if *is_primary => plan.skip("the primary, or count its replicas", failure),
             Err(failure) | Ok(Some(failure)) => {
-                plan.skip(&format!("the settings of {node}"), failure)
+                plan.skip(&format!("the settings of {node}"), failure);
             }
             Ok(None) => {}
         }
     }
     check_order(running, plan);
     check_persistence(running, plan);
+    warn_of_erased_data(running, plan);
     if running.info.is_primary() {
         check_replication_login(config, running, plan);
+        check_failover(config, running, plan);
     }
     let timeout = "cluster-node-timeout";
     for (peer, _, settings) in running.known_peers().filter(|_| running.is_in_cluster()) {
@@ -83,10 +85,17 @@ pub(super) fn check(config: &Config, running: &Running, plan: &mut Plan) {
 }
 
 /// `CONFIG REWRITE` copies users and modules into the main file, and a server that finds one twice does not start.
-fn check_main_file(config: &Config, running: &Running, plan: &mut Plan) {
+/// `is_leaving` selects the lines that the plan deletes.
+pub(super) fn check_main_file(
+    config: &Config,
+    running: &Running,
+    is_leaving: impl Fn(&Directive) -> bool,
+    plan: &mut Plan,
+) {
     let lines = config.directives().iter().filter(|line| {
         ["user", "loadmodule", "replicaof"].contains(&line.name.as_str())
             && matches!(line.origin, Origin::IncludedFile | Origin::CommandLine)
+            && !is_leaving(line)
     });
     let mut facts: Vec<String> = lines
         .map(|line| format!("{} is set {}", line.name, config.place(line)))
@@ -136,41 +145,65 @@ fn check_order(running: &Running, plan: &mut Plan) {
     }
 }
 
+/// Checks that this replica, once promoted, would keep as much as its primary does.
 fn check_persistence(running: &Running, plan: &mut Plan) {
-    let own = Persistence::of(&running.settings);
-    let mut levels = vec![(running.node().to_string(), own, running.info.is_primary())];
-    for (peer, info, settings) in running.known_peers() {
-        let theirs = Persistence::of(settings);
-        levels.push((peer.node.to_string(), theirs, peer.is_primary));
-        // Sentinel never promotes a replica with the priority 0, and neither does `redis-lock failover` by itself.
-        let may_be_promoted =
-            peer.is_primary && !info.has_module() && running.info.field("slave_priority") != "0";
-        if let Some((own, theirs)) = own
-            .zip(theirs)
-            .filter(|(own, theirs)| may_be_promoted && own < theirs)
-        {
-            plan.refuse(format!(
-                "The set-up promotes a replica, but this one has {}, while its primary has {}. Give it the same first. \
-                 The manual's append-only.md has the steps for the file.",
-                own.name(),
-                theirs.name()
-            ));
-        }
-    }
-    // The files of a server whose `CONFIG` is hidden are unknown, but our own `INFO` still shows it.
-    if let Some(first) = levels
-        .first_mut()
-        .filter(|_| running.info.field("aof_enabled") == "0")
+    // Sentinel never promotes a replica with the priority 0, and neither does `redis-lock failover` by itself.
+    let may_be_promoted = running.info.field("slave_priority") != "0";
+    let primary = running
+        .known_peers()
+        .find(|(peer, info, _)| peer.is_primary && !info.has_module());
+    if let Some((_, _, settings)) = primary.filter(|_| may_be_promoted)
+        && let Some((own, theirs)) =
+            Persistence::of(&running.settings).zip(Persistence::of(settings))
+        && own < theirs
     {
-        first.1 = Some(Persistence::Snapshots);
+        plan.refuse(format!(
+            "The set-up promotes a replica, but this one has {}, while its primary has {}. Give it the same first. The \
+             manual's append-only.md has the steps for the file.",
+            own.name(),
+            theirs.name()
+        ));
     }
-    levels.retain(|(_, level, _)| level.is_some_and(|level| level < Persistence::AppendOnlyFile));
-    if !levels.is_empty() {
-        let includes_primary = levels.iter().any(|(_, _, is_primary)| *is_primary);
-        let names: Vec<&str> = levels.iter().map(|(name, _, _)| name.as_str()).collect();
+}
+
+fn warn_of_erased_data(running: &Running, plan: &mut Plan) {
+    let own = (running.info.field("aof_enabled") == "0")
+        .then(|| (running.node(), running.info.is_primary()));
+    let peers = running
+        .known_peers()
+        .filter(|(_, _, settings)| settings.bytes("appendonly") == Some(b"no"));
+    let lacking: Vec<_> = own
+        .into_iter()
+        .chain(peers.map(|(peer, _, _)| (&peer.node, peer.is_primary)))
+        .collect();
+    if !lacking.is_empty() {
+        let names: Vec<String> = lacking.iter().map(|(node, _)| node.to_string()).collect();
+        let includes_primary = lacking.iter().any(|(_, is_primary)| *is_primary);
         let loss = doctor::loss_with_replicas(&names.join(", "), includes_primary);
         plan.warn(format!(
             "{loss} No lock gets a second holder. See the manual's append-only.md."
+        ));
+    }
+}
+
+/// Warns, before any replica is restarted, of what would make `redis-lock failover` refuse.
+fn check_failover(config: &Config, running: &Running, plan: &mut Plan) {
+    let needed: &[&str] = match running.supervisor {
+        Supervisor::Cluster(_) => &["CLUSTER"],
+        _ if running.is_watched() => &["SLAVEOF", "REPLICAOF", "CONFIG", "CLIENT"],
+        _ => &["FAILOVER", "REPLICAOF"],
+    };
+    let mut replicas = running.known_peers().peekable();
+    let are_barred = replicas.peek().is_some()
+        && replicas.all(|(_, info, _)| info.field("slave_priority") == "0");
+    let hidden = needed.iter().find(|name| config.hides(name));
+    let cause = hidden.map(|name| format!("rename-command hides {name}"));
+    let cause =
+        cause.or_else(|| are_barred.then(|| "every replica has replica-priority 0".to_owned()));
+    if let Some(cause) = cause.filter(|_| !running.info.has_module()) {
+        plan.warn(format!(
+            "redis-lock failover will refuse, since {cause}. Instead, set this server up last, with --force, and \
+             restart it at once. That interrupts writes until it has read its data."
         ));
     }
 }
@@ -229,6 +262,7 @@ pub(super) fn check_down_after(running: &Running, lag_s: u64, plan: &mut Plan) {
 /// Repeats the doctor's problems that the set-up does not solve, such as those of Sentinels and clocks.
 pub(super) fn name_remaining_problems(running: &Running, plan: &mut Plan) {
     // The plan has its own findings on these, and the doctor sees their values from before the restart.
+    // A quiet time ends by itself.
     let covered = [
         MAX_TTL,
         MIN_REPLICAS,
@@ -236,6 +270,7 @@ pub(super) fn name_remaining_problems(running: &Running, plan: &mut Plan) {
         "cluster-allow-replica-migration",
         "maxmemory-policy",
         "tcp-keepalive",
+        "it is quiet for",
     ];
     match doctor::problems(&running.target) {
         Err(failure) => plan.skip("the rest of the deployment", failure),

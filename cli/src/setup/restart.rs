@@ -18,10 +18,12 @@ pub(super) fn check(config: &Config, running: &mut Running, plan: &mut Plan) {
     if running.info.field("aof_enabled") == "1" {
         let (problems, warnings) =
             doctor::check_append_only_file(&mut running.server, &running.info);
-        problems
-            .into_iter()
-            .for_each(|problem| plan.refuse(problem));
-        warnings.into_iter().for_each(|warning| plan.warn(warning));
+        for problem in problems {
+            plan.refuse(problem);
+        }
+        for warning in warnings {
+            plan.warn(warning);
+        }
     }
 }
 
@@ -59,15 +61,18 @@ fn check_persistence(config: &Config, running: &Running, plan: &mut Plan) {
         .map_or(config.has_snapshots(), |points| !points.is_empty());
     let saves_at_stop = says("save") || has_snapshots && !says("nosave");
     // A replica that is in sync gets its data back from its primary.
-    if !has_file && !saves_at_stop && has_data(info) && !info.is_linked() {
-        // Do not advise a single snapshot. It would be loaded again at every later start, with keys long deleted.
-        plan.refuse(if says("nosave") {
-            "The server has shutdown-on-sigterm nosave, so a restart loses all writes since its last snapshot. Send \
-             CONFIG SET shutdown-on-sigterm default, and change that line in the file."
-        } else {
-            "The server has data, but neither snapshots nor an append-only file, so a restart loses that data. To \
-             keep it, send CONFIG SET save \"3600 1\", and append save 3600 1 to the file."
-        });
+    if !has_file && has_data(info) && !info.is_linked() {
+        let is_known = settings.get("save").is_some();
+        if !saves_at_stop {
+            plan.refuse(unsaved_data(says("nosave"), is_known));
+        } else if !is_known && plan.next_step.is_some() {
+            // The file may have got its `save` line since the server was started.
+            plan.next_step = Some(
+                "Stop the server with SHUTDOWN SAVE, and start it again. A plain restart saves the data only if the \
+                 server was started with the file's save lines, which cannot be checked."
+                    .to_owned(),
+            );
+        }
     }
     for (field, what) in [
         ("rdb_last_bgsave_status", "snapshot"),
@@ -89,6 +94,33 @@ fn check_persistence(config: &Config, running: &Running, plan: &mut Plan) {
     }
     if is_set("loading") {
         plan.refuse("The server is still loading its data. Wait until it has finished.");
+    }
+}
+
+/// Never advises a snapshot without save points. It would be loaded again at every later start, with keys long deleted.
+fn unsaved_data(has_nosave: bool, has_config: bool) -> String {
+    let (fault, setting, line) = if has_nosave {
+        (
+            "has shutdown-on-sigterm nosave, so a restart loses all writes since its last snapshot",
+            "shutdown-on-sigterm default",
+            "shutdown-on-sigterm default",
+        )
+    } else {
+        (
+            "has data, but neither snapshots nor an append-only file, so a restart loses that data",
+            "save \"3600 1\"",
+            "save 3600 1",
+        )
+    };
+    if has_config {
+        format!(
+            "The server {fault}. To prevent that, send CONFIG SET {setting}, and append {line} to the file."
+        )
+    } else {
+        format!(
+            "The server {fault}. To prevent that, append {line} to the file. The running server does not read that \
+             line, so also stop it with SHUTDOWN SAVE instead of a plain restart."
+        )
     }
 }
 

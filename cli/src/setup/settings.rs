@@ -22,7 +22,14 @@ pub(super) struct Settings {
 impl Settings {
     pub(super) fn read(server: &mut Server, info: &Info) -> Self {
         let patterns: Vec<&str> = PATTERNS.split(' ').collect();
-        let config = server.call(("CONFIG", "GET", patterns));
+        let config = server.call(("CONFIG", "GET", patterns)).map_err(|failure| {
+            // The server's own error repeats all the patterns.
+            if failure.to_string().contains("unknown command") {
+                Failure::failed("CONFIG is disabled or renamed.")
+            } else {
+                failure
+            }
+        });
         let module = info
             .has_module()
             .then(|| server.call(("LOCK.DOCTOR", "SETTINGS")).ok())

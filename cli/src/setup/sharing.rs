@@ -39,10 +39,14 @@ pub(super) fn check(config: &Config, running: Option<&Running>, plan: &mut Plan)
         };
         let changed = plan.edits.iter().map(|edit| edit.path.clone());
         if let Some(path) = changed.into_iter().find(|path| is_read(path)) {
+            let remedy = if is_same_file(&path, &config.path) {
+                "Give each server its own file, and move the lines that they share into one that both include."
+            } else {
+                "Move the module's lines and users out of it, into each server's own file."
+            };
+            let path = shown(&path);
             plan.refuse(format!(
-                "{name} also reads {}, so its server would get the change too. Give each server its own file, and \
-                 move the lines that they share into one that both include.",
-                shown(&path)
+                "{name} also reads {path}, so its server would get the change too. {remedy}"
             ));
         }
         let is_copy = ADDRESS
@@ -60,9 +64,9 @@ pub(super) fn check(config: &Config, running: Option<&Running>, plan: &mut Plan)
             );
             // Without a second process, the other file may be one that nobody uses.
             if neighbours.is_empty() {
-                plan.warn(text)
+                plan.warn(text);
             } else {
-                plan.refuse(text)
+                plan.refuse(text);
             }
         }
     }
@@ -77,14 +81,12 @@ pub(super) fn check(config: &Config, running: Option<&Running>, plan: &mut Plan)
 
 /// A data file that both configurations name, given that they have the same `dir`.
 fn shared_data(one: &Config, other: &Config) -> Option<PathBuf> {
-    let name =
-        |config: &Config, path: PathBuf| path.strip_prefix(&config.dir).map(Path::to_owned).ok();
+    let shared = |path: fn(&Config) -> PathBuf| {
+        let is_shared = path(one).strip_prefix(&one.dir) == path(other).strip_prefix(&other.dir);
+        is_shared.then(|| path(one))
+    };
     let have_files = one.has("appendonly", "yes") && other.has("appendonly", "yes");
-    let kinds: [(fn(&Config) -> PathBuf, bool); 2] =
-        [(Config::snapshot, true), (Config::manifest, have_files)];
-    let mut used = kinds.into_iter().filter(|(_, is_used)| *is_used);
-    used.find(|(path, _)| name(one, path(one)) == name(other, path(other)))
-        .map(|(path, _)| path(one))
+    shared(Config::snapshot).or(shared(Config::manifest).filter(|_| have_files))
 }
 
 /// Reads the files beside `own`, those of the same name in the neighbouring folders, and those of running servers.

@@ -5,9 +5,9 @@
 //! valkey-io/valkey#3983).
 
 use super::{Occasion, Risk, saved_user};
+use crate::config::Config;
 use crate::deployment::{Info, Server};
 use crate::failure::Result;
-use crate::host::Process;
 use crate::reply::{error, info_lines, items, list_field, text};
 use redis::Value;
 
@@ -58,13 +58,17 @@ pub(super) fn check(server: &mut Server, info: &Info, occasion: Occasion) -> Res
     server.call(("ACL", "DRYRUN", "default", "INFO"))?;
     let mut risks = Vec::new();
     let mut unknown = dry_run(server, &[FRAMING, GENERATED])?.unknown;
-    if unknown.iter().any(|name| name == "SREM") && is_spop_unused(server)? {
-        unknown.retain(|name| name != "SREM");
-        risks.push(Risk::Possible(
-            "rename-command hides SPOP and SREM. If SPOP has another name, do not use it: the server would write SREM \
-             to its append-only file, and could not start from that."
-                .to_owned(),
-        ));
+    if unknown.iter().any(|name| name == "SREM") {
+        // The server writes `SREM` only in place of `SPOP`.
+        let may_pop = may_pop(server, info)?;
+        unknown.retain(|name| name != "SREM" || may_pop == Some(true));
+        if may_pop.is_none() {
+            risks.push(Risk::Possible(
+                "rename-command hides SPOP and SREM. If SPOP has another name, do not use it: the server would write \
+                 SREM to its append-only file, and could not start from that."
+                    .to_owned(),
+            ));
+        }
     }
     if !unknown.is_empty() {
         risks.push(Risk::Serious(format!(
@@ -87,10 +91,16 @@ pub(super) fn check(server: &mut Server, info: &Info, occasion: Occasion) -> Res
     Ok(risks)
 }
 
-/// Whether `SPOP` is hidden, and was not called under another name. The server writes `SREM` only in its place.
-fn is_spop_unused(server: &mut Server) -> Result<bool> {
-    let is_hidden = !dry_run(server, &["SPOP _"])?.unknown.is_empty();
-    Ok(is_hidden && !was_called(&Info(server.call(("INFO", "commandstats"))?), "SPOP"))
+/// Whether clients can run `SPOP`, under any name. `None` if that name is gone, and the configuration is unknown.
+fn may_pop(server: &mut Server, info: &Info) -> Result<Option<bool>> {
+    let has_name = dry_run(server, &["SPOP _"])?.unknown.is_empty();
+    if has_name || was_called(&Info(server.call(("INFO", "commandstats"))?), "SPOP") {
+        return Ok(Some(true));
+    }
+    Ok(
+        Config::of(&server.node, info)
+            .and_then(|config| Some(!config.new_name("SPOP")?.is_empty())),
+    )
 }
 
 /// Whether this server version replays transactions with the default user's rights. Returns `None` for Valkey after
@@ -110,11 +120,12 @@ fn check_rights(server: &mut Server, info: &Info, occasion: Occasion) -> Result<
     let common = dry_run(server, &[GENERATED, ORDINARY, &selects])?;
     let rare = dry_run(server, &[RARE])?.denied;
     let has_transactions = TRANSACTIONS.iter().any(|name| was_called(&usage, name));
-    // The statistics do not show whether a rare command ran inside a transaction, and usually it ran alone. So a
+    // The statistics do not show whether a command ran inside a transaction. A flush nearly always runs alone, so a
     // routine check only warns of it, below.
+    let is_serious = |name: &str| occasion == Occasion::SetUp || !name.starts_with("FLUSH");
     let used = rare
         .iter()
-        .find(|name| occasion == Occasion::SetUp && has_transactions && was_called(&usage, name));
+        .find(|name| is_serious(name) && has_transactions && was_called(&usage, name));
     if let Some(command) = common.denied.first().or(used) {
         let text = format!(
             "This server's ACL restricts {command} for the default user. {EFFECT} {}",
@@ -130,7 +141,7 @@ fn check_rights(server: &mut Server, info: &Info, occasion: Occasion) -> Result<
             Risk::Serious(text)
         }));
     }
-    if let Some(config) = Process::of(&server.node, info).and_then(|process| process.config(info))
+    if let Some(config) = Config::of(&server.node, info)
         && let Some(place) = saved_user::restriction(&config)
     {
         return Ok(Some(Risk::Serious(format!(

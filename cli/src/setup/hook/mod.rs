@@ -91,7 +91,7 @@ pub(super) fn install(
             }
             Err(failure) => crate::failure::report(format!("WARNING: {failure}")),
             Ok(output) => {
-                crate::output::print(output.lines().map(|line| format!("Trial: {line}")))?
+                crate::output::print(output.lines().map(|line| format!("Trial: {line}")))?;
             }
         }
         unit::reload()
