@@ -5,9 +5,10 @@ use crate::support::{Expect, Wrapper, redis_lock_at, urls};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::{Child, Command};
+use std::time::UNIX_EPOCH;
 use tempfile::TempDir;
 use testkit::{
-    Flavour, Raw, cli, free_port, module_path, on_servers, path, root, wait_for, wait_until,
+    Flavour, Raw, Reply, cli, free_port, module_path, on_servers, path, root, wait_for, wait_until,
 };
 
 const OPERATOR: &str = "a&b/$c#";
@@ -98,6 +99,21 @@ impl Image {
             let _ = server.kill();
             let _ = server.wait();
         }
+    }
+
+    /// Starts a server, sends it the commands, and stops it in order. Returns the last reply.
+    fn session(&mut self, arguments: &str, commands: &[&str]) -> Reply {
+        let mut server = self.start(self.run(arguments));
+        wait_until("the data to load", || server.call("PING") == "PONG");
+        let mut replies = server.pipeline(commands.iter().copied());
+        server.send("SHUTDOWN");
+        assert!(self.server.take().unwrap().wait().unwrap().success());
+        replies.pop().unwrap()
+    }
+
+    /// Like `session`, with a stock server that bypasses the entry point.
+    fn stock_session(&mut self, arguments: &str, commands: &[&str]) {
+        self.session(&format!("env redis-server {arguments}"), commands);
     }
 
     fn as_node(&self, ports: [u16; 3]) -> Command {
@@ -373,15 +389,110 @@ on_servers! {
 
     fn a_volume_with_only_a_snapshot_keeps_its_data(flavour) needs(own_config) {
         let mut image = Image::new(flavour);
-        let without_file = |image: &mut Image| log_in(image.start(image.run("--appendonly no --requirepass x")), "x");
-        without_file(&mut image).pipeline(["SET data 1", "SAVE"]);
-        image.stop();
-        image.run("").fails(64, "--appendonly no");
+        image.stock_session("", &["SET data 1"]);
+        fs::write(path(&image.dir, "own.conf"), "include part*.conf\n").unwrap();
+        fs::write(path(&image.dir, "part.conf"), " AppendOnly \"yes\"\r\n").unwrap();
+        for arguments in [
+            "",
+            "--appendonly yes",
+            "--appendonly no --APPENDONLY Yes",
+            "--appendfsync everysec --requirepass --appendonly",
+            "own.conf",
+            "/usr/local/bin/redis-server --appendonly yes",
+        ] {
+            image.run(arguments).fails(64, "Add --appendonly no");
+        }
         fs::create_dir_all(path(&image.dir, "appendonlydir")).unwrap();
-        image.run("").fails(64, "step 2");
-        let mut server = without_file(&mut image);
+        image.run("").fails(64, "only a snapshot");
+
+        image.session("--appendonly no", &["SET more 1"]);
+        let mut server = image.start(image.run("--appendonly no"));
+        wait_until("the data to load", || server.call("PING") == "PONG");
         server.call("CONFIG SET appendonly yes");
         wait_until("the file", || server.call("INFO persistence").as_text().contains("aof_rewrite_in_progress:0"));
-        assert_eq!(log_in(image.start(image.run("--requirepass x")), "x").call("GET data"), "1");
+        server.call("SAVE");
+        assert_eq!(image.session("", &["EXISTS data more"]), 2);
+    }
+
+    fn the_append_only_file_is_switched_off_without_a_loss(flavour) needs(own_config) {
+        let mut image = Image::new(flavour);
+        let advice = "--appendonly yes --save 3600 1";
+        let loading = format!("--loadmodule {}", module_path().display());
+        image.session("", &["SET old 1"]);
+        for arguments in ["--appendonly no", &loading, "/usr/local/bin/redis-server"] {
+            image.run(arguments).fails(64, advice);
+        }
+        image.run("").env("VALKEY_EXTRA_FLAGS", "--appendonly no").fails(64, advice);
+        assert_eq!(image.session("--appendonly no --save", &["DBSIZE"]), 0);
+
+        image.session("", &["SAVE"]);
+        image.session("", &["SET newer 1"]);
+        image.run("--appendonly no").fails(64, advice);
+        image.session(advice, &["PING"]);
+        assert_eq!(image.session("--appendonly no", &["SET newest 1", "DBSIZE"]), 3);
+
+        image.run("").fails(64, "move the snapshot out");
+        assert_eq!(image.session("--appendonly no", &["DBSIZE"]), 3);
+        fs::remove_file(path(&image.dir, "dump.rdb")).unwrap();
+        assert_eq!(image.session("", &["DBSIZE"]), 2);
+
+        fs::remove_dir_all(path(&image.dir, "appendonlydir")).unwrap();
+        assert_eq!(image.session("--appendonly no", &["DBSIZE"]), 0);
+    }
+
+    fn a_volume_starts_if_the_loaded_file_has_its_newest_data(flavour) needs(own_config) {
+        // Neither file has data.
+        let mut image = Image::new(flavour);
+        image.stock_session("", &["PING"]);
+        image.session("", &["SET gone 1", "DEL gone"]);
+        image.session("--appendonly no", &["PING"]);
+
+        // The snapshot is a backup, and a lease ends while the server is down.
+        let second = || UNIX_EPOCH.elapsed().unwrap().as_secs();
+        image.session("--save 3600 1", &["LOCK.ACQUIRE short alice 1000", "LOCK.ACQUIRE long alice 900000"]);
+        let taken = second();
+        let snapshot = fs::read(path(&image.dir, "dump.rdb")).unwrap();
+        wait_until("the lease to end", || second() > taken + 1);
+        assert_eq!(image.session("", &["LOCK.ACQUIRE long bob 1000"]), Reply::NilBulk);
+
+        // The snapshot is old, and its file new, as in a copy of the volume.
+        image.session("", &["SET data 1"]);
+        fs::write(path(&image.dir, "dump.rdb"), snapshot).unwrap();
+        assert_eq!(image.session("", &["GET data"]), "1");
+
+        // The settings name other files.
+        fs::create_dir(path(&image.dir, "other")).unwrap();
+        let elsewhere = "--dir other --appenddirname parts --appendfilename a --dbfilename b";
+        image.session(elsewhere, &["SET elsewhere 1", "SAVE"]);
+        assert_eq!(image.session(elsewhere, &["GET elsewhere"]), "1");
+        image.stock_session("--dir other --dbfilename b", &["SET elsewhere 2"]);
+        image.run(elsewhere).fails(64, "has other data");
+    }
+
+    fn without_the_append_only_file_the_image_saves_and_limits_leases(flavour) needs(own_config) {
+        let loading = format!("--loadmodule {}", module_path().display());
+        let stock = "3600 1 300 100 60 10000";
+        for (arguments, save, max_ttl) in [
+            ("", "", "0"),
+            ("--appendonly no", stock, "60000"),
+            ("--appendonly no --save 60 1 --lock.max-ttl 5000", "60 1", "5000"),
+            ("--appendonly no --save --lock.max-ttl 0", "", "0"),
+            (&loading, stock, "0"),
+        ] {
+            let mut image = Image::new(flavour);
+            let found = image.session(arguments, &["CONFIG GET save lock.max-ttl"]);
+            assert_eq!(*found.field("save"), save, "{arguments}");
+            assert_eq!(*found.field("lock.max-ttl"), max_ttl, "{arguments}");
+        }
+
+        // A file of the user's own, in place of the image's.
+        let mut image = Image::new(flavour);
+        let own = format!("loadmodule {} max-ttl 5000\nsave \"\"\n", module_path().display());
+        fs::write(path(&image.dir, "lock.conf"), own).unwrap();
+        let found = image.session("", &["CONFIG GET save lock.max-ttl"]);
+        assert_eq!(*found.field("save"), "");
+        assert_eq!(*found.field("lock.max-ttl"), "5000");
+        fs::write(path(&image.dir, "lock.conf"), "").unwrap();
+        image.session("", &["PING"]);
     }
 }
