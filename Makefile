@@ -62,6 +62,15 @@ check-python check-node check-go check-java check-rust: check-%:
 	scripts/lint $* $(if $(filter java,$*),pmd) --under clients/$*
 	python3 clients/conformance/run.py $*@newest --skip scenarios installs
 
+# conda-forge's Rust links with a compiler of its own, unless it is told otherwise.
+.PHONY: check-oldest-rust
+check-oldest-rust: OLDEST_CARGO = PATH="$(CURDIR)/.tools/rust:$$PATH" RUSTFLAGS="-C linker=cc" CARGO_TARGET_DIR=$(TARGET)/oldest-rust cargo
+check-oldest-rust: ## Check the workspace and the Rust package with the oldest supported Rust (needs micromamba)
+	scripts/install-deps --oldest-rust
+	$(OLDEST_CARGO) --version
+	$(OLDEST_CARGO) check --locked --workspace --all-targets
+	$(OLDEST_CARGO) check --locked --all-features --manifest-path clients/rust/Cargo.toml
+
 # The server is the default one of `make servers` if that has run, or else the system's. ON="full unsupported" names those of CI.
 test: $(if $(STRICT),servers) ## Run every test suite on one server
 	scripts/install-deps --test --check-cli
@@ -239,8 +248,14 @@ package: ## Build the deb, the rpm and the tarball in dist/
 	SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) scripts/package dist $(TARGETS)
 	$(MAKE) --no-print-directory checksums
 
+.PHONY: package-clients
+package-clients: ## Pack the Python, Node.js, Java and Rust packages in dist/
+	scripts/install-deps --package-clients
+	scripts/package-clients dist
+
+# A wheel's name has an underscore.
 checksums: ## Write dist/SHA256SUMS
-	cd dist && $(SHA256SUM) redis-lock* >SHA256SUMS
+	cd dist && $(SHA256SUM) redis?lock* >SHA256SUMS
 
 test-package: ## Check the packages in dist/
 	scripts/install-deps --test-package
@@ -386,6 +401,15 @@ test-bare: ## Follow the README on a minimal Debian 13, as root
 	mkdir -p $(TARGET) && git archive --output $(TARGET)/bare-source.tar $(or $(COMMIT),HEAD)
 	$(AS_ROOT) python3 tests/newcomer/trial.py $(TARGET)/debian-13 $(TARGET)/bare-source.tar "$$(rustc --print sysroot)"
 
+# COMMIT=f6ac935 tries that commit instead of the working tree, and ONLY="quorum volume" runs some cases.
+.PHONY: test-images
+test-images: export PYTHONPATH = $(CURDIR)/tools
+test-images: servers ## Build the images on stand-in bases, and run them and the Compose files, as root
+	scripts/install-deps --images
+	mkdir -p $(TARGET)/images
+	cargo vendor --quiet --locked $(TARGET)/images/crates >/dev/null
+	$(AS_ROOT) python3 tests/images/run.py $(TARGET)/images $(if $(COMMIT),--commit $(COMMIT)) $(if $(ONLY),-k $(ONLY))
+
 test-scripts: ## Test the checks and advice of make run and make test on mocked systems
 	python3 tests/newcomer/test_scripts.py
 
@@ -401,6 +425,7 @@ lint-package: ## Lint the files under packaging/ and .github/
 	scripts/install-deps --lint
 	.tools/actionlint
 	.tools/zizmor --offline --quiet .github
+	.tools/docker-compose --file packaging/docker/addon.yaml config --quiet
 	.tools/docker-compose --file packaging/docker/compose.yaml config --quiet
 	.tools/docker-compose --file packaging/docker/quorum.yaml config --quiet
 	.tools/kubernetes-validate/bin/python packaging/kubernetes/check.py packaging/kubernetes/*.yaml

@@ -1,4 +1,5 @@
-# A server for locks at 127.0.0.1:6379, built from this folder's sources:
+# A new server for locks at 127.0.0.1:6379, built from this folder's sources. For a server that has data,
+# see addon.yaml.
 #
 #   docker compose --file packaging/docker/compose.yaml up --build
 name: redis-lock

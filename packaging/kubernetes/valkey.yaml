@@ -23,8 +23,8 @@ extraVolumes:
   - {name: modules, emptyDir: {}}
 extraVolumeMounts: *modules
 
-# On a volume that has only a snapshot, this server starts empty. First switch the append-only file on
-# in the old server: see step 2 of docs/setup.md.
+# These settings are for a new server. On a volume that has only a snapshot, it starts empty. For a release
+# that has data, keep its own settings, and add only the loadmodule line, with `max-ttl 60000` at its end.
 # To disable the default user, keep its rights: "user default off ~* &* +@all". Most servers need them
 # to load the append-only file. Never let two servers share a volume.
 valkeyConfig: |
