@@ -43,9 +43,23 @@ jobs:
           name: packages-${{ matrix.runner }}
           path: dist/redis-lock*
 
+  clients:
+    name: Archives of the client packages
+    runs-on: ubuntu-24.04
+    permissions: {contents: read}
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: make package-clients
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: packages-clients
+          path: dist/redis?lock*
+
   release:
     name: Draft of the release
-    needs: packages
+    needs: [packages, clients]
     runs-on: ubuntu-24.04
     permissions:
       contents: write # the release
@@ -71,6 +85,7 @@ jobs:
   # Each part of an image is built on a machine of its kind; `index` joins them.
   images:
     name: Image of ${{ matrix.server }} (${{ matrix.architecture }})
+    needs: [packages, clients]
     strategy:
       matrix:
         server: [redis, valkey]
@@ -83,11 +98,18 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - name: Build the image, and start it
+        run: |
+          docker buildx create --use
+          docker buildx build --file packaging/docker/Dockerfile --target "$SERVER" --load --tag trial .
+          scripts/test-image trial
+        env:
+          SERVER: ${{ matrix.server }}
       - run: docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
         env:
           TOKEN: ${{ github.token }}
+      # Docker cannot load attestations, so this builds again, from the builder's cache of the same layers.
       - run: |
-          docker buildx create --use
           docker buildx build --file packaging/docker/Dockerfile --target "$SERVER" \
             --provenance mode=max --sbom true --push \
             --tag "ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}-$SERVER-$ARCHITECTURE" .
