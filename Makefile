@@ -404,10 +404,10 @@ test-bare: ## Follow the README on a minimal Debian 13, as root
 # COMMIT=f6ac935 tries that commit instead of the working tree, and ONLY="quorum volume" runs some cases.
 .PHONY: test-images
 test-images: export PYTHONPATH = $(CURDIR)/tools
-test-images: servers ## Build the images on stand-in bases, and run them and the Compose files, as root
+test-images: servers $(if $(COMMIT),$(RELEASES)/$(COMMIT)-source) ## Build the images on stand-in bases, and run them and the Compose files, as root
 	scripts/install-deps --images
 	mkdir -p $(TARGET)/images
-	cargo vendor --quiet --locked $(TARGET)/images/crates >/dev/null
+	cargo vendor --quiet --locked $(if $(COMMIT),--manifest-path $(RELEASES)/$(COMMIT)-source/Cargo.toml) $(TARGET)/images/crates >/dev/null
 	$(AS_ROOT) python3 tests/images/run.py $(TARGET)/images $(if $(COMMIT),--commit $(COMMIT)) $(if $(ONLY),-k $(ONLY))
 
 test-scripts: ## Test the checks and advice of make run and make test on mocked systems

@@ -55,11 +55,11 @@ def make(debian, dockerfile):
             engine.build(f"--target={target}", *options, context)
 
 
-def mounts(folder):
+def mounts(folder, output):
     """What the stand-in for Rust's image needs. Cargo's output stays for the next build."""
-    (folder / "cargo").mkdir(exist_ok=True)
+    output.mkdir(exist_ok=True)
     return [
         f"--volume={RUST}:/opt/rust:ro",
         f"--volume={folder}/crates:/opt/crates:ro",
-        f"--volume={folder}/cargo:/source/target",
+        f"--volume={output}:/source/target",
     ]

@@ -183,10 +183,8 @@ def new_server(product, checkout):
     hardened = ["--read-only", "--read-only-tmpfs=false", "--user=999:999", "--cap-drop=all"]
     container = start(image, "--save", "3600 1", options=hardened)
     client = connect()
-    assert modules(client) - {"lua"} == {"lock"}
+    assert modules(client) - {"lua", "vectorset"} == {"lock"}
     client.call("SET data 1")
-    first = podman("exec", container, "cat", "/proc/1/comm")
-    assert first == {"redis": "redis-server", "valkey": "tini"}[product]
     podman("exec", container, "redis-lock-top", "--once")
     stop(container)
 
@@ -194,6 +192,8 @@ def new_server(product, checkout):
     for options in (hardened, hardened[:2]):
         container = start(image, "--save", "3600 1", options=options)
         assert connect().call("GET data") == b"1"
+        first = podman("exec", container, "cat", "/proc/1/comm")
+        assert first == {"redis": "redis-server", "valkey": "tini"}[product]
         assert "Comparing" in engine.logs(container)
         assert "Warning: the comparison" not in engine.logs(container)
         stop(container)
@@ -235,7 +235,7 @@ def released_volume(product, checkout):
     for command in ("SET data 1", "LOCK.ACQUIRE order alice 900000", "SAVE"):
         client.call(command)
     stop(container)
-    # With the second options, root cannot list the append-only file's folder.
+    # With the second options, root can neither list the append-only file nor signal the server.
     for options in ([], ["--cap-drop=all", "--cap-add=setuid,setgid"]):
         container = start(IMAGES[product], options=options)
         client = connect()

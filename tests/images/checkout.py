@@ -14,6 +14,8 @@ class Checkout:
         """Copies the commit, or else the working tree. The files keep their times, for cargo."""
         self.folder, self.root = folder, folder / "checkout"
         self.docker = self.root / "packaging/docker"
+        # Cargo goes by file times, so it would take one commit's output for another's.
+        self.output = folder / (f"cargo-{commit.replace('/', '-')}" if commit else "cargo")
         shutil.rmtree(self.root, ignore_errors=True)
         self.root.mkdir()
         if commit:
@@ -32,6 +34,6 @@ class Checkout:
         assert (program, verb, context) == ("docker", "build", "."), line
         file, tag = (arguments.index(option) + 1 for option in ("--file", "--tag"))
         arguments[file] = self.root / arguments[file]
-        engine.build(*bases.mounts(self.folder), *arguments, self.root)
+        engine.build(*bases.mounts(self.folder, self.output), *arguments, self.root)
         # Compose looks for Docker's name of a local image.
         podman("tag", f"localhost/{arguments[tag]}", f"docker.io/library/{arguments[tag]}")

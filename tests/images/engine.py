@@ -87,7 +87,10 @@ def start(folder):
     # An interrupted run leaves its containers in the store.
     for container in podman("ps", "--external", "--all", "--quiet").split():
         podman("rm", "--force", container)
-    subprocess.Popen(["podman", "system", "service", "--time=0", f"unix://{SOCKET}"])
+    with (folder / "podman.log").open("w") as log:
+        subprocess.Popen(
+            ["podman", "system", "service", "--time=0", f"unix://{SOCKET}"], stderr=log
+        )
     wait_until("podman listens", SOCKET.exists)
 
 
