@@ -278,7 +278,7 @@ def existing_service(product, checkout):
     client = connect()
     assert client.call("GET data") == b"1"
     assert client.call("EXISTS order") == 0, "the kill was meant to lose the lock"
-    assert client.call("LOCK.ACQUIRE order bob 1000") is None
+    assert refusal(client, "LOCK.ACQUIRE order bob 1000") == "QUIET"
     quiet_ms, now_s = int(info(client, "lock")["lock_quiet_ms"]), int(client.call("TIME")[0])
     assert (now_s + 1) * 1000 + quiet_ms >= lease_ends
 

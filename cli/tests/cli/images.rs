@@ -453,6 +453,11 @@ on_servers! {
         let taken = second();
         let snapshot = fs::read(path(&image.dir, "dump.rdb")).unwrap();
         wait_until("the lease to end", || second() > taken + 1);
+        // The comparison writes nothing, not even that expiry. The wrong argument keeps the real server from starting.
+        let writes = || fs::read(path(&image.dir, "appendonlydir/appendonly.aof.1.incr.aof")).unwrap();
+        let before = writes();
+        image.run("--no-such-setting 1").fails(1, "Comparing");
+        assert_eq!(writes(), before);
         assert_eq!(image.session("", &["LOCK.ACQUIRE long bob 1000"]), Reply::NilBulk);
 
         // The snapshot is old, and its file new, as in a copy of the volume.
