@@ -31,8 +31,14 @@ _redis__lock() {
             redis__lock,release)
                 cmd="redis__lock__subcmd__release"
                 ;;
+            redis__lock,remove)
+                cmd="redis__lock__subcmd__remove"
+                ;;
             redis__lock,run)
                 cmd="redis__lock__subcmd__run"
+                ;;
+            redis__lock,setup)
+                cmd="redis__lock__subcmd__setup"
                 ;;
             redis__lock,show)
                 cmd="redis__lock__subcmd__show"
@@ -47,7 +53,7 @@ _redis__lock() {
 
     case "${cmd}" in
         redis__lock)
-            opts="-u -h -p -V --help --url --host --port --tls --user --sentinel --sentinel-user --cacert --cert --key --version run list show release doctor ready top failover"
+            opts="-u -h -p -V --help --url --host --port --tls --user --sentinel --sentinel-user --cacert --cert --key --version run list show release doctor ready top failover setup remove"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -175,7 +181,7 @@ _redis__lock() {
             return 0
             ;;
         redis__lock__subcmd__failover)
-            opts="-u -h -p --to --timeout --accept-quiet-time --dry-run --no-rewrite --before-stop --help --url --host --port --tls --user --sentinel --sentinel-user --cacert --cert --key"
+            opts="-u -h -p --to --timeout --accept-quiet-time --without-module --dry-run --no-rewrite --before-stop --help --url --host --port --tls --user --sentinel --sentinel-user --cacert --cert --key"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -438,6 +444,68 @@ _redis__lock() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        redis__lock__subcmd__remove)
+            opts="-u -h -p --yes --force --help --url --host --port --tls --user --sentinel --sentinel-user --cacert --cert --key"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --url)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                -u)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --host)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                -h)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --port)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                -p)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --user)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --sentinel)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --sentinel-user)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --cacert)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --cert)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --key)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         redis__lock__subcmd__run)
             opts="-c -n -w -s -x -o -E -u -h -p --command --nonblock --wait --shared --exclusive --close --limit --conflict-exit-code --ttl --at-least --at-most --grace --failover-timeout --quorum --local --verbose --help --url --host --port --tls --user --sentinel --sentinel-user --cacert --cert --key"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
@@ -490,6 +558,76 @@ _redis__lock() {
                     return 0
                     ;;
                 --failover-timeout)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --url)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                -u)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --host)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                -h)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --port)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                -p)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --user)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --sentinel)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --sentinel-user)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --cacert)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --cert)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --key)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        redis__lock__subcmd__setup)
+            opts="-u -h -p --yes --force --max-ttl --module --stop-hook --help --url --host --port --tls --user --sentinel --sentinel-user --cacert --cert --key"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --max-ttl)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --module)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

@@ -44,6 +44,8 @@ complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "doctor" -d 'C
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "ready" -d 'Succeed only if this node of a quorum votes'
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "top" -d 'Watch the locks live'
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "failover" -d 'Move the primary to a replica, without the quiet time'
+complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "setup" -d 'Add the module to the configuration of a server on this host'
+complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "remove" -d 'Take the module out of the configuration of a server on this host'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s c -l command -d 'The job as one string for $SHELL, after the key' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s w -l wait -d 'Fail if the lock is still busy after this time' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l limit -d 'Share the lock among this many jobs at most' -r
@@ -168,8 +170,38 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l cacer
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l cert -d 'The client certificate, in PEM format' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l key -d 'The private key of the client certificate' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l accept-quiet-time -d 'Go ahead even if no proof can end the quiet time of the new primary'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l without-module -d 'Go ahead even if the replicas lack the module, in order to remove it'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l dry-run -d 'Only check whether a failover would work, and change nothing'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l no-rewrite -d 'Do not save the roles with CONFIG REWRITE, for servers whose configuration is generated'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l before-stop -d 'Prepare for the stop of the server at --url: a primary hands over, a replica waits until it can be spared'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l help -d 'Print help, as -h does without a host'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand failover" -l tls -d 'Connect with TLS, as rediss:// does'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -l max-ttl -d 'The longest lease, and so the pause after a restart. By default that of the server\'s primary or replicas, or 60s' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -l module -d 'The path of the module' -r -F
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -s h -l host -d 'The server\'s host, as for redis-cli' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -s p -l port -d 'The server\'s port, as for redis-cli' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -l user -d 'The ACL user, if the URL names none' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -l sentinel -d 'The URLs are those of Sentinels, which know the primary by this name' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -l sentinel-user -d 'The ACL user on the Sentinels' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -l cacert -d 'The CA certificates, in PEM format, instead of those of the system' -r -F
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -l cert -d 'The client certificate, in PEM format' -r -F
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -l key -d 'The private key of the client certificate' -r -F
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -l yes -d 'Apply the plan, instead of only showing it'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -l force -d 'Go on although a check fails. The next restart can then lose data'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -l stop-hook -d 'Instead, install the systemd drop-in that hands over before the server stops'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -l help -d 'Print help, as -h does without a host'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -l tls -d 'Connect with TLS, as rediss:// does'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand remove" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand remove" -s h -l host -d 'The server\'s host, as for redis-cli' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand remove" -s p -l port -d 'The server\'s port, as for redis-cli' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand remove" -l user -d 'The ACL user, if the URL names none' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand remove" -l sentinel -d 'The URLs are those of Sentinels, which know the primary by this name' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand remove" -l sentinel-user -d 'The ACL user on the Sentinels' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand remove" -l cacert -d 'The CA certificates, in PEM format, instead of those of the system' -r -F
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand remove" -l cert -d 'The client certificate, in PEM format' -r -F
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand remove" -l key -d 'The private key of the client certificate' -r -F
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand remove" -l yes -d 'Apply the plan, instead of only showing it'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand remove" -l force -d 'Go on although a check fails. The next restart can then lose data'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand remove" -l help -d 'Print help, as -h does without a host'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand remove" -l tls -d 'Connect with TLS, as rediss:// does'
