@@ -1,6 +1,7 @@
 """A decorator whose key is a function of the call's arguments."""
 
 import asyncio
+import contextlib
 import enum
 import inspect
 import threading
@@ -119,3 +120,14 @@ def test_a_string_stays_literal_and_an_enum_stays_a_list(client):
     assert Lock(client, "order:{id}")(lambda id: client.keys())(id=4) == [b"order:{id}"]
     with MultiLock(client, enum.Enum("Keys", {"A": "a"}, type=str)):
         assert client.keys() == [b"a"]
+
+
+@pytest.mark.parametrize("kind", [Lock, MultiLock, AsyncLock, AsyncMultiLock])
+def test_a_subclass_that_skips_the_constructor_decorates(kind):
+    class Double(contextlib.nullcontext, kind):
+        pass
+
+    if kind in (Lock, MultiLock):
+        assert Double()(lambda: 1)() == 1
+    else:
+        assert asyncio.run(Double()(asyncio.sleep)(0, 1)) == 1

@@ -43,6 +43,8 @@ Self = TypeVar("Self", bound="BaseLock")
 
 class BaseLock:
     _runtime: ClassVar[type[Runtime]]
+    # A default, since a subclass such as a test double may skip the constructor.
+    _key_function: Callable[..., str | bytes] | None = None
 
     def __init__(
         self,
@@ -69,7 +71,6 @@ class BaseLock:
             library_of(client, self._runtime.is_async)
         # Programs make a lock object for each use, so defaults skip their checks.
         ttl_ms = DEFAULT_TTL_MS if ttl is DEFAULT_TTL else check_milliseconds("ttl", ttl)
-        self._key_function: Callable[..., str | bytes] | None = None
         if callable(key) and not isinstance(key, Name):
             check_key_function(key)
             self._key_function, key = key, PLACEHOLDER

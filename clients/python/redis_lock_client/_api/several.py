@@ -26,6 +26,7 @@ Self = TypeVar("Self", bound="BaseMultiLock")
 
 class BaseMultiLock:
     _lock_class: ClassVar[type[BaseLock]]
+    _keys_function: Callable[..., object] | None = None
 
     def __init__(
         self,
@@ -56,7 +57,6 @@ class BaseMultiLock:
                 failover_timeout=failover_timeout,
             )
 
-        self._keys_function: Callable[..., object] | None = None
         # The class of an enum is both.
         if callable(keys) and not isinstance(keys, Iterable):
             self._keys_function = keys
