@@ -2,6 +2,7 @@ package io.github.redislock;
 
 import io.github.redislock.internal.api.annotation.LockedMethod;
 import io.github.redislock.internal.api.annotation.LockedMethods;
+import io.github.redislock.internal.api.annotation.Prerequisites;
 
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
@@ -57,13 +58,11 @@ final class WithLockAdvisor extends DefaultPointcutAdvisor
                             ? AopUtils.getTargetClass(beans.getSingleton(name))
                             : beans.getType(name, false);
             if (type != null) {
-                // Spring then closes the locks after the bean, and after the beans that call it.
-                methods.of(type).values().stream()
-                        .findFirst()
-                        .ifPresent(
-                                method ->
-                                        beans.registerDependentBean(
-                                                locks(method).getBeanName(), name));
+                for (LockedMethod method : methods.of(type).values()) {
+                    Prerequisites.require(beans, method);
+                    // Spring then closes the locks after the bean, and after its callers.
+                    beans.registerDependentBean(locks(method).getBeanName(), name);
+                }
             }
         }
     }

@@ -8,22 +8,32 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import io.github.redislock.testing.MemoryServer;
 import io.github.redislock.testing.MemoryServerConfiguration;
 
+import org.aopalliance.intercept.MethodInterceptor;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
 import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.aop.Advisor;
+import org.springframework.aop.framework.autoproxy.DefaultAdvisorAutoProxyCreator;
 import org.springframework.aop.support.AopUtils;
+import org.springframework.aop.support.NameMatchMethodPointcutAdvisor;
 import org.springframework.beans.factory.DisposableBean;
 import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.beans.factory.config.BeanDefinition;
+import org.springframework.beans.factory.support.RootBeanDefinition;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
+import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Import;
+import org.springframework.context.support.PropertySourcesPlaceholderConfigurer;
+import org.springframework.core.env.Environment;
 import org.springframework.core.env.MapPropertySource;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.SingleConnectionDataSource;
+import org.springframework.scheduling.annotation.Async;
 import org.springframework.transaction.annotation.EnableTransactionManagement;
 import org.springframework.transaction.annotation.Transactional;
 
@@ -143,7 +153,46 @@ class WithLockStartUpTest {
         public void sell(String item) {}
     }
 
-    @Refused("item")
+    @Refused("write #{#item}")
+    static class KotlinStyle {
+        @WithLock("k:$item")
+        public void sell(String item) {}
+    }
+
+    @Refused("write #{#item}")
+    static class MessageStyle {
+        @WithLock("k:{0}")
+        public void sell(String item) {}
+    }
+
+    @Refused("write #{#item}")
+    static class FormatStyle {
+        @WithLock("k:%s")
+        public void sell(String item) {}
+    }
+
+    @Refused("write #{#o.id}")
+    static class UrlStyleWithProperty {
+        @WithLock("k:{o.id}")
+        public void sell(Thread o) {}
+    }
+
+    @Refused("write #{#item}")
+    static class CacheStyleMisspelt {
+        @WithLock("k:#itemId")
+        public void sell(String item) {}
+    }
+
+    @Refused("add @EnableAsync")
+    static class AsyncIsOff {
+        @Async
+        @WithLock("k")
+        public CompletableFuture<Void> sell() {
+            return null;
+        }
+    }
+
+    @Refused("write #{#item}")
     static class UnsetProperty {
         @WithLock("k:${item}")
         public void sell(String item) {}
@@ -288,6 +337,102 @@ class WithLockStartUpTest {
         assertFalse(AopUtils.isAopProxy(context.getBean(Plain.class)));
         assertTrue(context.containsBean("io.github.redislock.redisLocks"));
         assertFalse(context.getBeanFactory().containsSingleton("io.github.redislock.redisLocks"));
+    }
+
+    @Test
+    void bootsErrorForAnUnsetPropertyHasTheRemedyToo() {
+        context.registerBean(PropertySourcesPlaceholderConfigurer.class);
+        context.register(WithLockAutoConfiguration.class, UnsetProperty.class);
+        assertFails(context, "UnsetProperty.sell", "write #{#item}");
+    }
+
+    static class Literal {
+        @WithLock({"{0}:report", "%s"})
+        public void report() {}
+
+        @WithLock({"{0}:#{#item}", "$usd:10%sale"})
+        public void sell(String item) {}
+    }
+
+    @Test
+    void textThatStandsForNoArgumentIsAKey() {
+        start(Map.of(), MemoryServerConfiguration.class, Literal.class);
+        assertTrue(AopUtils.isAopProxy(context.getBean(Literal.class)));
+    }
+
+    static class Audited {
+        @Autowired Advisor advisor;
+        @Autowired List<Advisor> advisors;
+    }
+
+    @Test
+    void anApplicationInjectsOnlyItsOwnAdvisors() {
+        Advisor own = new NameMatchMethodPointcutAdvisor((MethodInterceptor) call -> null);
+        context.registerBean("own", Advisor.class, () -> own);
+        start(Map.of(), WithLockAutoConfiguration.class, Audited.class);
+        assertEquals(List.of(own), context.getBean(Audited.class).advisors);
+    }
+
+    @Import(MemoryServerConfiguration.class)
+    static class OwnCreator {
+        @Bean
+        static DefaultAdvisorAutoProxyCreator creator(Environment properties) {
+            DefaultAdvisorAutoProxyCreator creator = new DefaultAdvisorAutoProxyCreator();
+            creator.setUsePrefix(properties.containsProperty("creator.use-prefix"));
+            return creator;
+        }
+    }
+
+    @Test
+    void anApplicationsOwnProxyCreatorAdvisesOnceAndLocks() {
+        List<String> calls = new ArrayList<>();
+        MethodInterceptor audit =
+                call -> {
+                    calls.add(call.getMethod().getName());
+                    return call.proceed();
+                };
+        NameMatchMethodPointcutAdvisor own = new NameMatchMethodPointcutAdvisor(audit);
+        own.setMappedName("sell");
+        context.registerBean(
+                "own",
+                Advisor.class,
+                () -> own,
+                bean -> bean.setRole(BeanDefinition.ROLE_INFRASTRUCTURE));
+        start(Map.of(), OwnCreator.class, Stock.class);
+        assertEquals(Set.of("stock:a"), context.getBean(Shop.class).sell("a"));
+        assertEquals(List.of("sell"), calls);
+    }
+
+    @Test
+    void aProxyCreatorThatSkipsTheAnnotationIsRefused() {
+        context.getEnvironment()
+                .getPropertySources()
+                .addFirst(new MapPropertySource("test", Map.of("creator.use-prefix", true)));
+        context.register(OwnCreator.class, Stock.class);
+        assertFails(context, "Stock.sell", "remove its setUsePrefix(true)");
+    }
+
+    public static class Sender {
+        public void send(List<Mono<String>> all) {}
+
+        public void send(String one) {}
+    }
+
+    public static class InheritsSend extends Sender {}
+
+    @Test
+    void aGenericSignatureMayNameAnAbsentClass() throws Exception {
+        URL[] tests = {Sender.class.getProtectionDomain().getCodeSource().getLocation()};
+        try (URLClassLoader alone =
+                new URLClassLoader(tests, ClassLoader.getPlatformClassLoader())) {
+            Class<?> type = alone.loadClass(InheritsSend.class.getName());
+            assertThrows(
+                    TypeNotPresentException.class,
+                    type.getMethod("send", List.class)::getGenericParameterTypes);
+            context.registerBeanDefinition("sender", new RootBeanDefinition(type));
+            start(Map.of(), WithLockAutoConfiguration.class);
+            assertEquals(type, context.getBean("sender").getClass());
+        }
     }
 
     @Test

@@ -141,6 +141,11 @@ class WithLockTest {
             work.run();
         }
 
+        @WithLock("stock:#{#item ?: 'none'}")
+        public void lookOrDefault(String item, Runnable work) {
+            work.run();
+        }
+
         @Async
         @WithLock("stock:#{#item}")
         @Transactional
@@ -529,6 +534,20 @@ class WithLockTest {
         assertThrows(IllegalArgumentException.class, () -> stock.ship(null, never));
         assertThrows(
                 IllegalArgumentException.class, () -> stock.ship(new Order(null, Map.of()), never));
+    }
+
+    @Test
+    void theErrorForNullHasARemedyThatWorks() {
+        String message =
+                assertThrows(IllegalArgumentException.class, () -> stock.look(null, NOTHING))
+                        .getMessage();
+        assertTrue(message.contains("#{#item ?: 'none'}"), message);
+        stock.lookOrDefault(null, this::look);
+        assertEquals(List.of(List.of("stock:none")), seen);
+        message =
+                assertThrows(IllegalArgumentException.class, () -> stock.ship(null, NOTHING))
+                        .getMessage();
+        assertTrue(message.contains("pass a value"), message);
     }
 
     @Test

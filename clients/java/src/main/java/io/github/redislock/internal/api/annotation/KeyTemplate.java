@@ -7,6 +7,7 @@ import org.springframework.expression.Expression;
 import org.springframework.expression.ParseException;
 import org.springframework.expression.ParserContext;
 import org.springframework.expression.common.CompositeStringExpression;
+import org.springframework.expression.spel.SpelEvaluationException;
 import org.springframework.expression.spel.SpelNode;
 import org.springframework.expression.spel.ast.BeanReference;
 import org.springframework.expression.spel.ast.CompoundExpression;
@@ -25,6 +26,7 @@ import java.lang.reflect.Method;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.function.UnaryOperator;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
@@ -33,8 +35,14 @@ import java.util.regex.Pattern;
  * ever the value of a variable.
  */
 final class KeyTemplate {
-    /** A variable in the style of {@code @Cacheable}, or of a URL's template. */
-    private static final Pattern STRAY_VARIABLE = Pattern.compile("([#{])(\\p{Alpha}\\w*)");
+    /** A variable in the style of {@code @Cacheable}, of a URL's template, or of Kotlin. */
+    private static final Pattern STRAY_VARIABLE = Pattern.compile("([#{$])(\\p{Alpha}[\\w.]*)");
+
+    /** An argument in the style of {@code MessageFormat}, a logger or {@code String.format}. */
+    private static final Pattern STRAY_POSITION =
+            Pattern.compile("\\{\\d?}|%(\\d\\$)?\\d*[sd](?!\\p{Alpha})");
+
+    private static final Pattern PROPERTY = Pattern.compile("\\$\\{([\\w.]+)}");
 
     private final String template;
     private final List<Expression> parts;
@@ -46,8 +54,7 @@ final class KeyTemplate {
     /** The position of the parameter for each variable. */
     private final Map<String, Integer> variables = new HashMap<>();
 
-    KeyTemplate(String template, Method method) {
-        this.template = template;
+    KeyTemplate(String written, Method method, UnaryOperator<String> properties) {
         types = method.getParameterTypes();
         names = new DefaultParameterNameDiscoverer().getParameterNames(method);
         for (int position = 0; position < types.length; position++) {
@@ -57,6 +64,7 @@ final class KeyTemplate {
         for (int position = 0; names != null && position < names.length; position++) {
             variables.put(names[position], position);
         }
+        template = resolve(written, properties);
         parts = parse();
         boolean isConstant = parts.stream().noneMatch(SpelExpression.class::isInstance);
         for (Expression part : parts) {
@@ -83,10 +91,17 @@ final class KeyTemplate {
         try {
             value = part.getValue(context);
         } catch (EvaluationException failure) {
-            throw new IllegalArgumentException(describe("fails: " + failure.getMessage()), failure);
+            boolean isNull =
+                    failure instanceof SpelEvaluationException spel
+                            && spel.getMessageCode().name().contains("NULL");
+            String remedy = isNull ? ": pass a value that is not null" : "";
+            throw new IllegalArgumentException(
+                    describe("fails: " + failure.getMessage() + remedy), failure);
         }
         if (value == null) {
-            throw fault("gets null from " + part.getExpressionString());
+            throw fault(
+                    "gets null from %1$s: pass a value, or write a default as in #{%1$s ?: 'none'}"
+                            .formatted(part.getExpressionString()));
         }
         if (!KeyValues.accepts(value)) {
             throw wrongType(part.getExpressionString(), value.getClass());
@@ -94,12 +109,34 @@ final class KeyTemplate {
         return value;
     }
 
+    private String resolve(String written, UnaryOperator<String> properties) {
+        String resolved;
+        try {
+            resolved = properties.apply(written);
+        } catch (IllegalArgumentException unset) {
+            throw new IllegalArgumentException(describeUnset(written), unset);
+        }
+        // Without Spring Boot, a property that is not set stays in the text.
+        if (resolved.contains("${")) {
+            throw new IllegalArgumentException(describeUnset(written));
+        }
+        return resolved;
+    }
+
+    private String describeUnset(String written) {
+        String path =
+                PROPERTY.matcher(written)
+                        .results()
+                        .map(property -> property.group(1))
+                        .filter(this::startsWithParameter)
+                        .reduce("", (earlier, later) -> later);
+        return "the key \"%s\" names a property that is not set: set it, or %s"
+                .formatted(written, remedyFor(path));
+    }
+
     private List<Expression> parse() {
         if (template.isBlank()) {
             throw fault("is empty: write one such as stock:#{#item}");
-        }
-        if (template.contains("${")) {
-            throw fault("names a property that is not set: set it, or write #{#parameter}");
         }
         try {
             Expression whole =
@@ -119,14 +156,43 @@ final class KeyTemplate {
     private void checkText(String text, boolean isConstant) {
         Matcher stray = STRAY_VARIABLE.matcher(text);
         while (stray.find()) {
-            boolean isParameter = variables.containsKey(stray.group(2));
-            // Other braces are a cluster's hash tag.
-            if (stray.group(1).equals("#")
-                    ? isConstant || isParameter
-                    : isConstant && isParameter) {
-                throw fault("has %1$s as plain text: write #{#%1$s}".formatted(stray.group(2)));
+            boolean isParameter = startsWithParameter(stray.group(2));
+            boolean isMistake =
+                    switch (stray.group(1)) {
+                        case "#" -> isConstant || isParameter;
+                        case "$" -> isParameter;
+                        default -> isConstant && isParameter; // Otherwise a cluster's hash tag.
+                    };
+            if (isMistake) {
+                throw plainText(stray.group(2));
             }
         }
+        Matcher position = STRAY_POSITION.matcher(text);
+        if (isConstant && types.length > 0 && position.find()) {
+            throw plainText(position.group());
+        }
+    }
+
+    private IllegalArgumentException plainText(String stray) {
+        return fault("has " + stray + " as plain text: " + remedyFor(stray));
+    }
+
+    /** Whether a path such as {@code order.id} begins with the name of a parameter. */
+    private boolean startsWithParameter(String path) {
+        return variables.containsKey(path.split("\\.", 2)[0]);
+    }
+
+    /** Advises only expressions over parameters that the method has. */
+    private String remedyFor(String path) {
+        if (startsWithParameter(path)) {
+            return "write #{#" + path + "}";
+        }
+        if (types.length == 0) {
+            return "remove it, since the method has no parameter";
+        }
+        return names == null
+                ? "write #{#p0} for the first parameter, or compile with -parameters"
+                : "write #{#" + String.join("} or #{#", names) + "}";
     }
 
     private void checkExpression(SpelNode root) {

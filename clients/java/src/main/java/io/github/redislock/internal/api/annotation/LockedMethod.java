@@ -30,15 +30,17 @@ public final class LockedMethod {
     private final List<KeyTemplate> keys;
     private final LockOptions options;
     private final long waitNanos;
+    private final boolean returnsFuture;
 
     LockedMethod(
             Class<?> type, Method method, WithLock annotation, UnaryOperator<String> properties) {
         name = "@WithLock on " + type.getName() + "." + method.getName();
+        returnsFuture = Protectable.isFuture(method.getReturnType());
         try {
             Protectable.require(type, method);
             keys =
                     Arrays.stream(annotation.value())
-                            .map(key -> new KeyTemplate(properties.apply(key), method))
+                            .map(key -> new KeyTemplate(key, method, properties))
                             .toList();
             options = optionsOf(annotation, properties);
             waitNanos =
@@ -64,6 +66,10 @@ public final class LockedMethod {
 
     public long waitNanos() {
         return waitNanos;
+    }
+
+    boolean returnsFuture() {
+        return returnsFuture;
     }
 
     /**

@@ -51,6 +51,10 @@ public final class LockedMethods extends StaticMethodMatcherPointcut {
     private Map<Method, LockedMethod> scan(Class<?> type) {
         Map<Method, LockedMethod> found = new HashMap<>();
         for (Method declared : methodsOf(type)) {
+            // Finding the implementation reads generic signatures, which may name absent classes.
+            if (!AnnotatedElementUtils.hasAnnotation(declared, WithLock.class)) {
+                continue;
+            }
             Method method = implementation(declared, type);
             WithLock annotation =
                     AnnotatedElementUtils.findMergedAnnotation(method, WithLock.class);

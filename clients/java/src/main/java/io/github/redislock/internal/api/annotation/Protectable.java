@@ -41,8 +41,7 @@ final class Protectable {
                         + " the helper for coroutines in the package's REFERENCE.md");
         Class<?> result = method.getReturnType();
         String late = "its " + result.getSimpleName() + " works on after the release: ";
-        if (Future.class.isAssignableFrom(result)
-                || CompletionStage.class.isAssignableFrom(result)) {
+        if (isFuture(result)) {
             refuseIf(
                     !AnnotatedElementUtils.hasAnnotation(method, Async.class)
                             && !AnnotatedElementUtils.hasAnnotation(type, Async.class),
@@ -57,6 +56,10 @@ final class Protectable {
                     isOneOf(DEFERRED_RESULTS, result),
                     late + "annotate a method of another bean that does the work");
         }
+    }
+
+    static boolean isFuture(Class<?> type) {
+        return Future.class.isAssignableFrom(type) || CompletionStage.class.isAssignableFrom(type);
     }
 
     private static void requireOverridable(Class<?> type, Method method) {

@@ -1,0 +1,40 @@
+package io.github.redislock.internal.api.annotation;
+
+import org.springframework.aop.framework.autoproxy.AbstractAdvisorAutoProxyCreator;
+import org.springframework.aop.framework.autoproxy.DefaultAdvisorAutoProxyCreator;
+import org.springframework.beans.factory.ListableBeanFactory;
+import org.springframework.scheduling.config.TaskManagementConfigUtils;
+
+/** Refuses an application that lacks what an annotated method relies on. */
+public final class Prerequisites {
+    private Prerequisites() {}
+
+    /** Call this once the application's singletons exist. */
+    public static void require(ListableBeanFactory beans, LockedMethod method) {
+        if (method.returnsFuture() && !hasAsync(beans)) {
+            throw new IllegalStateException(
+                    method.name()
+                            + ": it returns a future, and its @Async has no effect: add"
+                            + " @EnableAsync to a configuration class");
+        }
+        if (beans
+                .getBeansOfType(AbstractAdvisorAutoProxyCreator.class, false, false)
+                .values()
+                .stream()
+                .allMatch(Prerequisites::skipsOurAdvisors)) {
+            throw new IllegalStateException(
+                    method.name()
+                            + ": the application's DefaultAdvisorAutoProxyCreator skips the"
+                            + " annotation: remove its setUsePrefix(true)");
+        }
+    }
+
+    private static boolean hasAsync(ListableBeanFactory beans) {
+        return beans.containsBean(TaskManagementConfigUtils.ASYNC_ANNOTATION_PROCESSOR_BEAN_NAME)
+                || beans.containsBean(TaskManagementConfigUtils.ASYNC_EXECUTION_ASPECT_BEAN_NAME);
+    }
+
+    private static boolean skipsOurAdvisors(AbstractAdvisorAutoProxyCreator creator) {
+        return creator instanceof DefaultAdvisorAutoProxyCreator own && own.isUsePrefix();
+    }
+}
