@@ -578,9 +578,13 @@ fn settings<'a>(lines: impl IntoIterator<Item = &'a str>) -> Vec<(&'a str, &'a s
 /// Starts a server with these configuration lines, and checks that `CONFIG GET` returns the same values, except for
 /// `notify-keyspace-events`. The module path, address and port are replaced with the test's own.
 fn start_with(lines: &[(&str, &str)], flavour: Flavour) {
+    // A server connects to the examples' addresses, so replace them by closed ports on loopback.
+    let on_loopback = |value: &str| value.replace("10.0.0.", "127.0.0.").replace(":6379", ":1");
     let mut builder = Server::build(flavour);
     for (name, value) in lines {
+        let value = on_loopback(value);
         match *name {
+            "replicaof" => panic!("a block must not make the server connect to a primary"),
             // Nothing to do, since test servers load the quorum module by default.
             "loadmodule" if value.ends_with("/libredis_quorum.so") => {}
             "loadmodule" => {
@@ -596,6 +600,7 @@ fn start_with(lines: &[(&str, &str)], flavour: Flavour) {
     for (name, value) in lines {
         if !["loadmodule", "port", "bind", "notify-keyspace-events"].contains(name) {
             let reply = server.call(("CONFIG", "GET", *name));
+            let value = on_loopback(value);
             assert_eq!(*reply.field(name), value.trim_matches('"'), "{name}");
         }
     }

@@ -212,7 +212,7 @@ def save_roles(reader, deployment, new):
         file = server.home / "server.conf"
         file.write_text(re.sub(r"(?m)^replicaof .*", "", file.read_text()))
         if server is not new:
-            server.add_line(reader.block("replicaof").replace("10.0.0.2 6379", f"{host} {port}"))
+            server.add_line(f"replicaof {host} {port}")
 
 
 def load_with_replicas(reader, deployment):
