@@ -1,9 +1,10 @@
 //! Finds out whether another module could block a guarded command's client in a keyspace event.
 //!
 //! Valkey allows that, and its search module does it until an index is up to date. But the client of an `RM_Call` must
-//! not be blocked, and the server crashes if it is. Nothing reveals which modules block, so any unknown one counts.
+//! not be blocked. Valkey 8 refuses the attempt, and Valkey 9 crashes. Nothing reveals which modules block, so any
+//! unknown one counts.
 
-use module_api::{Context, Value, call, is_valkey};
+use module_api::{Context, Value, call};
 
 /// The modules that never block a client in a keyspace event: ours, and Valkey's script engine.
 const HARMLESS: [&[u8]; 3] = [b"lock", b"quorum", b"lua"];
@@ -35,7 +36,8 @@ pub(crate) fn unprotected_guards(ctx: Context<'_>) -> Option<String> {
 }
 
 fn may_block(ctx: Context<'_>) -> bool {
-    is_valkey() && has_unknown_module(ctx)
+    let version = ctx.info(c"server", c"valkey_version");
+    version.is_some_and(|version| !version.starts_with("8.")) && has_unknown_module(ctx)
 }
 
 /// Asks `MODULE LIST`, or `INFO` if that is disabled or renamed. Returns true if both are.

@@ -1,5 +1,7 @@
-//! Commands beside a module that blocks clients in keyspace events, as valkey-search does. Valkey crashes if that
+//! Commands beside a module that blocks clients in keyspace events, as valkey-search does. Valkey 9 crashes if that
 //! happens to the client of an `RM_Call`.
+
+use std::process::Command;
 
 use testkit::guarding::{guard, scripted};
 use testkit::waiters::LONG;
@@ -35,6 +37,24 @@ fn without(flavour: Flavour, hidden: &[&str]) -> Server {
 fn hiding(flavour: Flavour, hidden: &[&str]) -> ServerBuilder {
     let hide = |builder: ServerBuilder, name| builder.config(&format!("rename-command {name}"), "");
     hidden.iter().fold(Server::build(flavour), hide)
+}
+
+/// Loads a module that increments `fired` with a script whenever `trigger` is set.
+fn load_scripter(server: &Server) {
+    let source = server.dir().join("scripter.c");
+    let library = source.with_extension("so");
+    std::fs::write(&source, include_str!("scripter.c")).unwrap();
+    let mut compiler = Command::new("cc");
+    compiler.args(["-shared", "-fPIC", "-o"]);
+    let status = compiler.args([&library, &source]).status().unwrap();
+    assert!(status.success());
+    let path = library.to_str().unwrap();
+    assert_eq!(server.call(("MODULE", "LOAD", path)), "OK");
+}
+
+/// Whether guards need a script beside other modules. Valkey 8 refuses to block the client of an `RM_Call` by itself.
+fn needs_script(flavour: Flavour) -> bool {
+    flavour.at_least("valkey-9.0")
 }
 
 fn warns_of_guards(report: &Reply) -> bool {
@@ -132,11 +152,12 @@ on_servers! {
             assert_eq!(server.call(&increment), count);
             server.command_stats("eval_ro").calls
         };
+        let scripts = if needs_script(flavour) { 1 } else { 0 };
         assert_eq!(scripts_after(1), 0);
         server.load_indexer();
-        assert_eq!(scripts_after(2), 1);
+        assert_eq!(scripts_after(2), scripts);
         wait_until("the module to be unloaded", || server.call("MODULE UNLOAD indexer") == "OK");
-        assert_eq!(scripts_after(3), 1);
+        assert_eq!(scripts_after(3), scripts);
     }
 
     fn other_modules_are_found_without_the_command_that_lists_them(flavour) needs(blocking_events, own_config) {
@@ -148,7 +169,7 @@ on_servers! {
     fn without_scripts_the_doctor_warns_and_its_advice_works(flavour) needs(blocking_events, own_config) {
         let server = without(flavour, &["EVAL_RO"]);
         let token = take(&server);
-        assert!(warns_of_guards(&server.call("LOCK.DOCTOR")));
+        assert_eq!(warns_of_guards(&server.call("LOCK.DOCTOR")), needs_script(flavour));
         // A command without a keyspace event still runs.
         assert_eq!(server.call(guard("{k}", token, "TYPE {k}")), "string");
         let mut client = server.raw();
@@ -157,7 +178,7 @@ on_servers! {
         client.call("LOCK.DOCTOR");
         let replies = client.call("EXEC");
         assert_eq!(replies.items()[0], 1);
-        assert!(warns_of_guards(&replies.items()[1]));
+        assert_eq!(warns_of_guards(&replies.items()[1]), needs_script(flavour));
 
         let server = without(flavour, &[]);
         assert_eq!(server.call("ACL SETUSER default -eval_ro"), "OK");
@@ -167,6 +188,21 @@ on_servers! {
 }
 
 on_every_server! {
+    fn another_module_runs_a_script_in_the_event_of_a_guarded_write(flavour) needs(own_config) {
+        let server = Server::start(flavour);
+        load_scripter(&server);
+        let write = guard("{k}", take(&server), "SET trigger 1");
+        let mut client = server.raw();
+        client.call("MULTI");
+        client.call(&write);
+        assert_eq!(client.call("EXEC").items()[0], "OK");
+        assert_eq!(client.call("GET fired"), "1");
+
+        // On Valkey 9 this guard runs inside a script, where no other script can start.
+        assert_eq!(client.call(&write), "OK");
+        assert_eq!(client.call("GET fired"), if needs_script(flavour) { "1" } else { "2" });
+    }
+
     fn a_server_without_other_modules_needs_no_script(flavour) needs(own_config) {
         for hidden in [["MODULE"], ["EVAL_RO"]] {
             let server = hiding(flavour, &hidden).start();
