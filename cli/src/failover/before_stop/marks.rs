@@ -16,9 +16,13 @@ use std::time::{Duration, Instant};
 
 const STARTING: &str = "redis-lock-stop-begins";
 const STOPPING: &str = "redis-lock-stopping";
+const POLLING: &str = "redis-lock-polls";
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(100);
 /// The default time limit of the hook of release 0.1.6.
 const OLD_HOOK_LIMIT_S: u64 = 60;
+/// How long that hook may take to discover its shard, and how long it waits for a silent server between two polls.
+const OLD_DISCOVERY_S: u64 = 10;
+const OLD_POLL_S: u64 = 2;
 /// `CLIENT LIST` is slow on a server with many clients. So the next one waits this many times as long as the last took,
 /// up to `MAX_REST`.
 const REST_FACTOR: u32 = 20;
@@ -56,6 +60,11 @@ impl Own {
     pub(super) fn set_ready(&self) {
         let _ = self.0.send(STOPPING);
     }
+}
+
+/// Names a connection that polls `server`, so that other hooks do not take it for that of the hook of release 0.1.6.
+pub(super) fn name_poll(server: &mut Server) {
+    let _ = server.send(("HELLO", 2, "SETNAME", POLLING));
 }
 
 /// Reads the marks of the shard's servers, from several threads.
@@ -115,22 +124,48 @@ fn find(clients: &str) -> Mark {
         Mark::Stopping
     } else if has(STARTING) {
         Mark::Starting
-    } else if clients.lines().any(is_old_hook) {
+    } else if has_old_hook(clients) {
         Mark::OldHook
     } else {
         Mark::Staying
     }
 }
 
-/// The hook of release 0.1.6 names no connection. But it begins with a `CONFIG GET` on its own server, and then leaves
-/// that connection idle until it exits.
-fn is_old_hook(client: &str) -> bool {
-    let seconds = |name| field(client, name).parse::<u64>().ok();
-    let times = seconds("age=").zip(seconds("idle="));
-    field(client, "cmd=") == "config|get"
-        && field(client, "name=").is_empty()
-        // Both times are in whole seconds, so they can differ by one.
-        && times.is_some_and(|(age, idle)| age <= OLD_HOOK_LIMIT_S && age.abs_diff(idle) <= 1)
+/// The hook of release 0.1.6 names no connection. But it begins with a `CONFIG GET` on its own server, leaves that
+/// connection idle until it exits, and polls `INFO` on a second one. Exporters and operators leave either kind alone.
+fn has_old_hook(clients: &str) -> bool {
+    let after = |command| {
+        let all = clients.lines();
+        all.filter(move |one| field(one, "cmd=") == command)
+            .filter_map(Unnamed::parse)
+    };
+    let polls: Vec<_> = after("info").filter(|one| one.idle <= OLD_POLL_S).collect();
+    // Both times are in whole seconds, so they can differ by one.
+    let is_first = |one: &Unnamed| one.age <= OLD_HOOK_LIMIT_S && one.age.abs_diff(one.idle) <= 1;
+    after("config|get").filter(is_first).any(|first| {
+        let ages = first.age.saturating_sub(OLD_DISCOVERY_S)..=first.age;
+        let mut polls = polls.iter();
+        polls.any(|poll| poll.origin == first.origin && ages.contains(&poll.age))
+    })
+}
+
+/// A connection without a name.
+struct Unnamed<'c> {
+    /// The user, the host and the client library.
+    origin: [&'c str; 3],
+    age: u64,
+    idle: u64,
+}
+
+impl<'c> Unnamed<'c> {
+    fn parse(client: &'c str) -> Option<Self> {
+        let (host, _) = field(client, "addr=").rsplit_once(':')?;
+        field(client, "name=").is_empty().then_some(Self {
+            origin: [field(client, "user="), host, field(client, "lib-name=")],
+            age: field(client, "age=").parse().ok()?,
+            idle: field(client, "idle=").parse().ok()?,
+        })
+    }
 }
 
 fn field<'c>(client: &'c str, start: &str) -> &'c str {
@@ -149,14 +184,38 @@ mod tests {
             ("name=redis-lock-stopping age=9 idle=0 cmd=hello", Mark::Stopping),
             ("name=redis-lock-stop-begins age=1 idle=0 cmd=hello", Mark::Starting),
             ("name= age=9 idle=0 cmd=get lib-name=redis-lock-stopping", Mark::Staying),
-            ("name= age=9 idle=8 cmd=config|get", Mark::OldHook),
-            ("name= age=9 idle=2 cmd=config|get", Mark::Staying),
-            ("name= age=90 idle=90 cmd=config|get", Mark::Staying),
-            ("name=exporter age=9 idle=9 cmd=config|get", Mark::Staying),
-            ("name= age=9 idle=9 cmd=info", Mark::Staying),
         ] {
             let clients = format!("id=1 name= age=0 idle=0 cmd=client|list\nid=2 {client}\n");
             assert_eq!(find(&clients), mark, "{client}");
+        }
+    }
+
+    #[test]
+    #[rustfmt::skip]
+    fn an_old_hook_needs_both_of_its_connections() {
+        // The first occurrence of a field counts, so each row overrides what the old hook shows.
+        for (first, poll, mark) in [
+            ("", "", Mark::OldHook),
+            ("age=0 idle=0", "age=0", Mark::OldHook),
+            ("", "idle=2", Mark::OldHook),
+            ("", "cmd=get", Mark::Staying),
+            ("", "idle=7", Mark::Staying),
+            ("", "age=30", Mark::Staying),
+            ("age=30 idle=30", "", Mark::Staying),
+            ("", "user=exporter", Mark::Staying),
+            ("", "addr=[::2]:2", Mark::Staying),
+            ("", "lib-name=redis-py", Mark::Staying),
+            ("", "name=redis-lock-polls", Mark::Staying),
+            ("cmd=info", "", Mark::Staying),
+            ("idle=2", "", Mark::Staying),
+            ("age=90 idle=90", "age=88", Mark::Staying),
+            ("name=exporter", "", Mark::Staying),
+        ] {
+            let clients = format!(
+                "{first} addr=[::1]:1 name= age=9 idle=8 cmd=config|get user=maintainer\n\
+                 {poll} addr=[::1]:2 name= age=7 idle=0 cmd=info user=maintainer\n"
+            );
+            assert_eq!(find(&clients), mark, "{clients}");
         }
     }
 }

@@ -17,9 +17,11 @@ use crate::connect::{Mode, Node, Target};
 use crate::deployment::Server;
 use crate::failure::{Failure, Result, report, status};
 use crate::reply::text_field;
-use observer::{Observer, id};
+use observer::{Observer, REPLY_TIMEOUT, id};
 use pause::Pause;
 use rules::{Layout, Obstacle, Progress, Report, Role, Step, next_step};
+use std::fmt::Display;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 use std::{process, thread};
 
@@ -50,6 +52,8 @@ struct Hook {
     has_failed_steps: bool,
     /// The pause of writes that this hook is renewing.
     pause: Option<Pause>,
+    /// When the latest unbroken pause began, and when it ends unless it is renewed.
+    paused: Range<Instant>,
 }
 
 pub(super) fn run(target: &Target, options: &Options) -> Result<()> {
@@ -67,9 +71,14 @@ fn exit_after(limit: Duration) {
         let _ = interruptions().thread_block();
         thread::sleep(limit);
         let limit = humantime::format_duration(limit);
-        report(format!("cannot prepare the stop: timed out after {limit}"));
-        process::exit(status::FAILED.into());
+        give_up(format!("timed out after {limit}"));
     });
+}
+
+/// Exits the process, from any thread.
+fn give_up(reason: impl Display) -> ! {
+    report(format!("cannot prepare the stop: {reason}"));
+    process::exit(status::FAILED.into());
 }
 
 fn prepare(target: &Target, options: &Options) -> Result<()> {
@@ -123,6 +132,7 @@ fn prepare(target: &Target, options: &Options) -> Result<()> {
         votes_at,
         has_failed_steps: false,
         pause: None,
+        paused: start..start,
     };
     let Some(mark) = mark else {
         return hook.dry_run();
@@ -168,6 +178,7 @@ impl Hook {
         let (mut most_hooks, mut last_hook) = (1, start);
         let mut has_caught_up = false;
         loop {
+            let poll_start = Instant::now();
             let shard = self.observer.observe();
             let now = Instant::now();
             if shard.hooks() > most_hooks {
@@ -188,10 +199,17 @@ impl Hook {
                 most_replicas: progress.most_replicas.max(shard.all_replicas().count()),
                 was_pausing: self.pause.is_some(),
             };
+            if self.pause.is_none() && now >= self.paused.end {
+                // A replica that left during the poll has paused writes already.
+                let earlier = now.checked_sub((now - poll_start).min(REPLY_TIMEOUT));
+                self.paused.start = earlier
+                    .filter(|_| shard.must_pause(&progress))
+                    .unwrap_or(now);
+            }
             let previous = obstacle.take();
             let step = next_step(&shard, &progress);
             has_caught_up &= shard.is_stopping_whole() && !matches!(step, Step::Wait(_));
-            self.keep_paused(has_caught_up || shard.must_pause(&progress))?;
+            self.keep_paused(&shard, has_caught_up || shard.must_pause(&progress))?;
             if matches!(step, Step::Stop | Step::GiveUp(_)) && !has_caught_up {
                 has_caught_up = self.catch_up_if_needed(&shard);
                 if has_caught_up && now.elapsed() > TURN_MARGIN {
@@ -237,13 +255,17 @@ impl Hook {
 
     /// Begins or keeps the pause of writes if `is_wanted`, and otherwise lets it expire. Fails if the primary refuses
     /// the pause. The server then stops at once, as it would without the hook.
-    fn keep_paused(&mut self, is_wanted: bool) -> Result<()> {
+    fn keep_paused(&mut self, shard: &Report, is_wanted: bool) -> Result<()> {
         let earlier = self.pause.take();
+        if earlier.is_some() {
+            self.paused.end = Instant::now() + pause::LENGTH;
+        }
         let Some(primary) = self.observer.primary_node().filter(|_| is_wanted) else {
             return Ok(());
         };
         let earlier = earlier.filter(|pause| pause.is_of(&primary));
-        match earlier.map_or_else(|| Pause::begin(primary), Ok) {
+        let begin = || Pause::begin(primary, self.paused.start, shard.max_pause());
+        match earlier.map_or_else(begin, Ok) {
             Ok(pause) => self.pause = Some(pause),
             // The primary may just have stopped, which the next poll shows.
             Err(failure) if failure.status == status::UNREACHABLE => {}
@@ -259,10 +281,12 @@ impl Hook {
         if !is_linked || !shard.is_stopping_whole() {
             return false;
         }
-        let outcome = self.keep_paused(true).and_then(|()| match &mut self.pause {
-            Some(pause) => pause.await_replica(self.node.clone()),
-            None => Err(Failure::failed(Obstacle::NoPrimary)),
-        });
+        let outcome = self
+            .keep_paused(shard, true)
+            .and_then(|()| match &mut self.pause {
+                Some(pause) => pause.await_replica(self.node.clone()),
+                None => Err(Failure::failed(Obstacle::NoPrimary)),
+            });
         outcome
             .map_err(|failure| report(format!("WARNING: {failure}")))
             .is_ok()

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 const NO_FAILOVER: &str = "cluster-replica-no-failover";
-const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Observer {
     target: Target,
@@ -28,6 +28,8 @@ pub(super) struct Observer {
     infos: BTreeMap<String, Info>,
     /// The mark of each `run_id` in `infos`.
     marks: BTreeMap<String, Mark>,
+    /// The state of each `run_id` that has replied as a replica: its latest, or its last with a mark.
+    seen: BTreeMap<String, Replica>,
     views: BTreeMap<String, View>,
 }
 
@@ -36,6 +38,7 @@ impl Observer {
         let group = discover(target)?;
         let marks = marks::Reader::new(run_id);
         let mut servers = Poller::new(move |server| {
+            marks::name_poll(server);
             let request = ("INFO", "server", "replication", "persistence", "lock");
             let info = Info(server.call_idempotent(request)?);
             let mark = marks.read(server, id(&info))?;
@@ -70,6 +73,7 @@ impl Observer {
             sentinels,
             infos: BTreeMap::new(),
             marks: BTreeMap::new(),
+            seen: BTreeMap::new(),
             views: BTreeMap::new(),
         })
     }
@@ -83,6 +87,7 @@ impl Observer {
             (self.marks, self.infos) = replies
                 .map(|(name, (info, mark))| ((id(&info).to_owned(), mark), (name, info)))
                 .unzip();
+            self.remember_replicas();
             self.views = self.sentinels.receive(deadline);
             // Poll again if new servers were found, or if a server timed out. After a timeout, the other servers'
             // replies are too old to act on.
@@ -148,6 +153,16 @@ impl Observer {
         Ok(Some(address))
     }
 
+    fn remember_replicas(&mut self) {
+        for info in self.infos.values().filter(|info| !info.is_primary()) {
+            let state = self.replica(info, None);
+            let earlier = self.seen.entry(id(info).to_owned()).or_insert(state);
+            if earlier.mark == Mark::Staying {
+                *earlier = state;
+            }
+        }
+    }
+
     fn add_new_addresses(&mut self) -> bool {
         // In a cluster, discovery has already found all nodes. Their addresses in `INFO replication` may not be
         // reachable by clients, so do not add those.
@@ -207,6 +222,8 @@ impl Observer {
             }
         });
         let sentinels = self.views.values().map(|view| self.sentinel(view, primary));
+        let mut silent = self.seen.clone();
+        silent.retain(|run_id, _| !self.marks.contains_key(run_id));
         Report {
             role,
             needed: self.needed,
@@ -215,6 +232,7 @@ impl Observer {
                 .max(primary.map_or(0, |info| info.replicas().count())),
             primary: primary.map(|info| read_primary(info, self.mark(info))),
             replicas: replicas.into_iter().map(replica).collect(),
+            silent: silent.into_values().collect(),
             layout: match self.supervisor {
                 Supervisor::Nobody => Layout::Plain,
                 Supervisor::Cluster(_) => Layout::Cluster,

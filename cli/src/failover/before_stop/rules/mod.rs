@@ -33,6 +33,8 @@ pub(super) struct Report {
     pub(super) primary: Option<Primary>,
     /// The replicas that replied, excluding the server that is stopping.
     pub(super) replicas: Vec<Replica>,
+    /// The replicas that replied only to earlier polls, with any mark that they showed.
+    pub(super) silent: Vec<Replica>,
     pub(super) layout: Layout,
 }
 
@@ -158,12 +160,12 @@ impl Obstacle {
             Self::LongQuiet | Self::FrozenReplica | Self::NoSentinel | Self::Isolated => {
                 Duration::from_secs(8)
             }
-            // Enough for a replica to restart, though not for its host to reboot. Keep the pause below Sentinel's
-            // `down-after-milliseconds`, since it also blocks Sentinel's connection.
+            // Enough for a replica to restart, though not for its host to reboot. This and the next are also the limits of
+            // [`Report::max_pause`].
             Self::WholeShard => Duration::from_secs(3),
             // Longer, so that the primary stops first. A primary with the hook of release 0.1.6 does not stop, but
             // refuses writes once its replicas have left.
-            Self::WholeShardPrimary => Duration::from_secs(4),
+            Self::WholeShardPrimary => Duration::from_millis(3_500),
             _ => Duration::MAX,
         }
     }

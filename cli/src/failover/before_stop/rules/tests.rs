@@ -41,6 +41,7 @@ impl Case {
                     mark: Mark::Stopping,
                 }),
                 replicas: vec![REPLICA; replicas],
+                silent: Vec::new(),
                 layout: Layout::Sentinels(vec![sentinel; 3]),
             },
             progress: Progress {
@@ -102,11 +103,11 @@ impl Case {
     }
 
     fn freeze_replica(&mut self) {
-        self.report.replicas.pop();
+        self.report.silent.extend(self.report.replicas.pop());
     }
 
     fn lose_replica(&mut self) {
-        self.report.replicas.pop();
+        self.freeze_replica();
         self.primary().connected -= 1;
         self.primary().in_sync -= 1;
     }
@@ -165,6 +166,11 @@ fn a_primary_hands_over_only_when_that_is_safe() {
             case.lose_replica();
         }, Wait(TooFewReplicas)),
         ("a replica is frozen", Case::freeze_replica, Wait(FrozenReplica)),
+        ("both are frozen", |case| {
+            case.freeze_replica();
+            case.freeze_replica();
+        }, Wait(FrozenReplica)),
+        ("both have never replied", |case| case.report.replicas.clear(), Wait(FrozenReplica)),
         ("a replica lags", |case| case.primary().in_sync = 1, Wait(Syncing)),
         ("a replica is loading", |case| case.report.replicas[0].is_linked = false, Wait(Syncing)),
         ("an unfinished file", |case| case.report.replicas[0].has_unfinished_file = true, Wait(SuccessorFile)),
@@ -218,6 +224,22 @@ fn a_primary_pauses_writes_that_no_staying_server_would_preserve() {
         ("one stays, and the other does not leave", |case| case.report.replicas[0].mark = Mark::Staying, HandOver),
         ("a replica has left", Case::lose_replica, Wait(WholeShard)),
         ("it is saving", Case::freeze_replica, Wait(WholeShard)),
+        ("one that showed no mark is frozen", |case| {
+            case.report.replicas[1].mark = Mark::Staying;
+            case.freeze_replica();
+        }, Wait(FrozenReplica)),
+        ("the same with priority 0", |case| {
+            case.report.replicas[1] = Replica { is_candidate: false, ..REPLICA };
+            case.freeze_replica();
+        }, Wait(FrozenReplica)),
+        ("one whose mark was unknown is silent", |case| {
+            case.report.replicas[1].mark = Mark::Unknown;
+            case.freeze_replica();
+        }, Wait(WholeShard)),
+        ("one that showed no mark has crashed", |case| {
+            case.report.replicas[1].mark = Mark::Staying;
+            case.lose_replica();
+        }, Wait(WholeShard)),
         ("it left before this hook began", |case| {
             case.lose_replica();
             case.progress.most_replicas = 1;
@@ -226,6 +248,11 @@ fn a_primary_pauses_writes_that_no_staying_server_would_preserve() {
         ("it awaits its resync", |case| {
             case.restart_replica();
             case.primary().connected = 2;
+        }, Wait(Syncing)),
+        ("one of four awaits its resync, and another is loading", |case| {
+            *case = Case::of_primary(4).with_all_stopping();
+            case.report.replicas[0] = Replica { is_linked: false, ..REPLICA };
+            case.restart_replica();
         }, Wait(Syncing)),
         ("it has an old hook", |case| case.report.replicas[1].mark = Mark::OldHook, Wait(WholeShard)),
         ("the other stays", |case| {

@@ -3,7 +3,7 @@
 //! Sentinel promotes whichever replica is back first. So a stopping shard must accept no write that a server which has
 //! already left lacks, unless a server that stays has it.
 
-use super::{Progress, Replica, Report, Role};
+use super::{Obstacle, Progress, Replica, Report, Role};
 use std::time::Duration;
 
 /// How long a replica waits, after the latest hook of the shard has begun, before it leaves. Hosts that are told to
@@ -63,11 +63,13 @@ impl Report {
     /// Whether the primary accepts writes that no staying server would preserve. A replica with priority 0 preserves
     /// nothing, since it copies whichever other replica is promoted.
     pub(in super::super) fn is_stopping_whole(&self) -> bool {
-        let preserves = |one: &Replica| one.is_candidate && self.stays(one);
+        let preserves = |one: &Replica| one.is_candidate && self.stays(*one);
+        let would_preserve = |one: &Replica| one.is_candidate && one.mark == Mark::Staying;
         self.primary.as_ref().is_some_and(|primary| {
             primary.mark != Mark::Staying
                 && primary.connected >= self.needed
                 && !self.replicas.iter().any(preserves)
+                && self.count_silent(would_preserve) == 0
         })
     }
 
@@ -75,22 +77,44 @@ impl Report {
     pub(in super::super) fn must_pause(&self, progress: &Progress) -> bool {
         let is_present = |one: &&Replica| match one.mark {
             Mark::Starting | Mark::Stopping | Mark::Unknown => true,
-            Mark::Staying => self.stays(one),
+            Mark::Staying => self.stays(**one),
             // Count this replica as gone already, since it leaves without pausing writes.
             Mark::OldHook => false,
         };
-        let present = self.all_replicas().filter(is_present).count();
+        let present = self.all_replicas().filter(is_present).count()
+            + self.count_silent(|one| one.mark == Mark::Staying);
         // Sentinel and the cluster go on listing replicas that are gone for good. So ignore a replica that this hook
         // has never seen, if the shard has a spare one without it.
         let expected = progress.most_replicas.max(self.known.min(self.needed + 1));
         self.is_stopping_whole() && present < expected
     }
 
+    /// How long this server may keep writes paused, whatever it waits for. It then leaves, since resuming writes could
+    /// lose them.
+    pub(in super::super) fn max_pause(&self) -> Duration {
+        match self.role {
+            Role::Replica { .. } => Obstacle::WholeShardPrimary.max_wait(),
+            Role::Silent | Role::Primary | Role::Replaced => Obstacle::WholeShard.max_wait(),
+        }
+    }
+
+    /// Counts the replicas that are connected but do not reply, except those that were seen to fail `test`. A stalled
+    /// replica differs from one that saves as it stops only by the mark that the latter showed.
+    fn count_silent(&self, test: impl Fn(&Replica) -> bool) -> usize {
+        let connected = self.primary.as_ref().map_or(0, |one| one.connected);
+        let failed = self.silent.iter().filter(|one| !test(one)).count();
+        connected.saturating_sub(self.all_replicas().count() + failed)
+    }
+
     /// Whether `replica` is not stopping, and is connected to the primary. A replica that awaits its resync counts,
     /// because the hooks wait for that. It does not report a link yet, but is in the primary's count.
-    fn stays(&self, replica: &Replica) -> bool {
+    fn stays(&self, replica: Replica) -> bool {
         let connected = self.primary.as_ref().map_or(0, |one| one.connected);
+        // The count does not say which of several such replicas is connected, but one of them is enough.
+        let differs = |one: &&Replica| {
+            one.is_linked || one.mark != Mark::Staying || one.is_candidate != replica.is_candidate
+        };
         replica.mark == Mark::Staying
-            && (replica.is_linked || connected >= self.all_replicas().count())
+            && (replica.is_linked || connected > self.all_replicas().filter(differs).count())
     }
 }
