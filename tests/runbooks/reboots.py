@@ -155,6 +155,23 @@ def hooks_die_during_their_pause(shard, systemd):
             hook.result()
 
 
+def a_waiting_replica_ends_its_pause(shard, systemd):
+    """The hook takes the primary for stopping, and waits for a file that is never finished."""
+    if not systemd.hooked:
+        return
+    primary, replica, leaving = shard.servers
+    deny(shard, "client|list")
+    leaving.crash()
+    wait_until("the replica has a key", lambda: replica.call("DBSIZE"))
+    replica.call("CONFIG", "SET", "appendonly", "no", "rdb-key-save-delay", 100_000_000)
+    replica.call("CONFIG", "SET", "appendonly", "yes")
+    systemd.run_hook(replica)
+    replica.call("CONFIG", "SET", "appendonly", "no", "rdb-key-save-delay", 0)
+    assert systemd.has_logged("stop: the whole shard is stopping")
+    primary.call("SET", "after the pause", "")
+    assert not any("+sdown master" in sentinel.log() for sentinel in shard.sentinels)
+
+
 def deny(shard, command):
     for server in shard.servers:
         server.call("ACL", "SETUSER", "maintainer", f"-{command}")

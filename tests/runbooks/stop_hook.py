@@ -153,6 +153,18 @@ def replicas_first_with_old_hooks_on_the_primary(shard, systemd):
     replicas_first(shard, systemd)
 
 
+def replicas_first_beside_an_exporter(shard, systemd):
+    """Like the hook of 0.1.6, the exporter leaves a connection idle after CONFIG GET."""
+    for stopping in reversed(shard.servers):
+        with contextlib.ExitStack() as stack:
+            for server in shard.servers:
+                client = stack.enter_context(contextlib.closing(server.connect()))
+                client.call(["INFO"])
+                client.call(["CONFIG", "GET", "maxmemory"])
+            systemd.restart(stopping)
+    assert not systemd.has_logged("the whole shard is stopping")
+
+
 def hook_on_the_primary_alone(shard, systemd):
     systemd.hooked = systemd.hooked[:1]
     replicas_first(shard, systemd)
@@ -320,11 +332,13 @@ CHEAP = [
     (slow_final_save, Sentinel),
     (primary_restarts, SentinelOfTwo),
     (replicas_first_without_client_list, Sentinel),
+    (replicas_first_beside_an_exporter, Sentinel),
     (replicas_first_with_old_hooks_on_the_replicas, Sentinel),
     (replicas_first_with_old_hooks_on_the_primary, Sentinel),
     *((reboots.one_replica_stays, layout) for layout in (Sentinel, Cluster)),
     (reboots.the_primary_stays, Sentinel),
     (reboots.hooks_die_during_their_pause, Sentinel),
+    (reboots.a_waiting_replica_ends_its_pause, Sentinel),
 ]
 # With the hook, these cost a quiet time, but no write.
 WHOLE_SHARD = [
