@@ -40,6 +40,16 @@ def await_promotion(server):
     wait_until(f"{server} is the primary", is_promoted, interval=0.2)
 
 
+def await_announcement(shard, server):
+    """Until the application's Sentinel names `server`, the old primary could take its writes."""
+
+    def is_named():
+        address = shard.sentinels[-1].call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main")
+        return int(address[1]) == server.port
+
+    wait_until(f"the Sentinel names {server}", is_named, interval=0.2)
+
+
 def stored_writes(shard, server):
     with contextlib.closing(server.connect()) as client:
         if isinstance(shard, Sharded):
@@ -79,7 +89,7 @@ def reboot_and_the_first_is_promoted(shard, systemd):
     first = next(server for server in stopped if server is not shard.servers[0])
     first.start_again()
     if isinstance(shard, Monitored):
-        await_promotion(first)
+        await_announcement(shard, first)
     else:
         time.sleep(shard.timeout_s + BOOT_S)
     for server in stopped:
@@ -95,7 +105,7 @@ def reboot_with_the_sentinels(shard, systemd):
     first.add_line("replica-priority 1")
     for process in (first, second, *shard.sentinels[1:]):
         process.start_again()
-    await_promotion(first)
+    await_announcement(shard, first)
     primary.start_again()
     shard.sentinels[0].start_again()
 
