@@ -188,14 +188,12 @@ def new_server(product, checkout):
     podman("exec", container, "redis-lock-top", "--once")
     stop(container)
 
-    # The snapshot is now the newer file, so each start compares the two.
+    # The snapshot is now the newer file, with the same data.
     for options in (hardened, hardened[:2]):
         container = start(image, "--save", "3600 1", options=options)
         assert connect().call("GET data") == b"1"
         first = podman("exec", container, "cat", "/proc/1/comm")
         assert first == {"redis": "redis-server", "valkey": "tini"}[product]
-        assert "Comparing" in engine.logs(container)
-        assert "Warning: the comparison" not in engine.logs(container)
         stop(container)
 
     container = start(image, "--appendonly", "no")
@@ -207,8 +205,11 @@ def new_server(product, checkout):
     assert connect().call("GET data") == b"2"
     stop(container)
     container = start(image)
+    assert connect().call("SET data 3 GET") == b"2"
+    stop(container)
+    container = start(image, "--appendonly", "no")
     assert podman("wait", container) == "64"
-    assert "Add --appendonly no" in engine.logs(container)
+    assert "Add --appendonly yes" in engine.logs(container)
 
 
 def command_with_a_shell(checkout):

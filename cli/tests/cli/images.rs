@@ -3,7 +3,7 @@
 
 use crate::support::{Expect, Wrapper, redis_lock_at, urls};
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::process::{Child, Command};
 use std::time::UNIX_EPOCH;
 use tempfile::TempDir;
@@ -116,6 +116,40 @@ impl Image {
         self.session(&format!("env redis-server {arguments}"), commands);
     }
 
+    /// Expects a refusal, and returns its remedies: the arguments to add, and the file to move out.
+    fn refusal(&self, arguments: &str) -> (String, String) {
+        let output = self
+            .run(arguments)
+            .args(["--no-such-setting", "1"])
+            .output()
+            .unwrap();
+        let text = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(64), "{arguments}: {text}");
+        assert!(text.contains("Copy the volume first"), "{text}");
+        let words = |from, to| text.split_once(from).unwrap().1.split_once(to).unwrap().0;
+        (
+            format!("{arguments} {}", words("Add ", " to load")),
+            words("move ", " out of").to_string(),
+        )
+    }
+
+    /// Expects the entry point to start the server, which the wrong argument then ends.
+    fn warns(&self, arguments: &str, words: &str) {
+        self.run(arguments)
+            .args(["--no-such-setting", "1"])
+            .fails(1, words);
+    }
+
+    /// Gives a file the time that a copy would have.
+    fn touch(&self, files: &str) {
+        next_second();
+        let mut command = cli::command("sh");
+        command
+            .args(["-c", &format!("touch {files}")])
+            .current_dir(&self.dir)
+            .succeeds();
+    }
+
     fn as_node(&self, ports: [u16; 3]) -> Command {
         // Allow long leases and slow replies, so that the tests also pass on a busy machine.
         let mut command = self.run("--lock.quorum-max-ttl 600000 --quorum.node-timeout 1000");
@@ -145,6 +179,13 @@ impl Drop for Image {
     fn drop(&mut self) {
         self.stop();
     }
+}
+
+/// A snapshot's header has whole seconds, and file times lag the clock by some milliseconds.
+fn next_second() {
+    let now = || UNIX_EPOCH.elapsed().unwrap().as_millis();
+    let next = now() / 1000 * 1000 + 1020;
+    wait_until("the next second", || now() > next);
 }
 
 fn packaged(file: &str) -> String {
@@ -398,9 +439,19 @@ on_servers! {
             "--appendonly no --APPENDONLY Yes",
             "--appendfsync everysec --requirepass --appendonly",
             "own.conf",
+            "--include /dev/null",
+            "--include /dev/stdin",
+            "--dbfilename other.rdb",
+            "--dir tmp",
             "/usr/local/bin/redis-server --appendonly yes",
         ] {
             image.run(arguments).fails(64, "Add --appendonly no");
+        }
+        // This base's entry point ignores the variable.
+        image.run("").env("VALKEY_EXTRA_FLAGS", "--appendonly no").fails(64, "only a snapshot");
+        for arguments in ["", "--dbfilename other.rdb", "--appendonly no --dbfilename other.rdb", "--dir tmp"] {
+            let (remedy, _) = image.refusal(arguments);
+            assert_eq!(image.session(&remedy, &["GET data"]), "1");
         }
         fs::create_dir_all(path(&image.dir, "appendonlydir")).unwrap();
         image.run("").fails(64, "only a snapshot");
@@ -414,64 +465,146 @@ on_servers! {
         assert_eq!(image.session("", &["EXISTS data more"]), 2);
     }
 
-    fn the_append_only_file_is_switched_off_without_a_loss(flavour) needs(own_config) {
+    fn the_append_only_file_is_switched_off_and_on_without_a_loss(flavour) needs(own_config) {
         let mut image = Image::new(flavour);
-        let advice = "--appendonly yes --save 3600 1";
         let loading = format!("--loadmodule {}", module_path().display());
         image.session("", &["SET old 1"]);
-        for arguments in ["--appendonly no", &loading, "/usr/local/bin/redis-server"] {
-            image.run(arguments).fails(64, advice);
+        for arguments in ["--appendonly no", &loading, "--appendfilename x.aof", "--appenddirname x"] {
+            let (remedy, _) = image.refusal(arguments);
+            assert_eq!(image.session(&format!("{remedy} --save"), &["GET old"]), "1");
         }
-        image.run("").env("VALKEY_EXTRA_FLAGS", "--appendonly no").fails(64, advice);
+        image.refusal("/usr/local/bin/redis-server");
         assert_eq!(image.session("--appendonly no --save", &["DBSIZE"]), 0);
 
         image.session("", &["SAVE"]);
         image.session("", &["SET newer 1"]);
-        image.run("--appendonly no").fails(64, advice);
-        image.session(advice, &["PING"]);
+        image.refusal("--appendonly no");
+        image.session("--appendonly yes --save 3600 1", &["PING"]);
         assert_eq!(image.session("--appendonly no", &["SET newest 1", "DBSIZE"]), 3);
+        assert_eq!(image.session("", &["SET last 1", "DBSIZE"]), 4);
+        assert_eq!(image.session("", &["DBSIZE"]), 4);
+        let mut names = fs::read_dir(&image.dir).unwrap().map(|entry| entry.unwrap().file_name());
+        assert!(names.any(|name| name.to_str().unwrap().starts_with("appendonlydir.outdated-")));
 
-        image.run("").fails(64, "move the snapshot out");
+        // Valkey's stock entry point appends a variable.
+        let stock = path(&image.dir, "docker-entrypoint.sh");
+        fs::remove_file(&stock).unwrap();
+        fs::write(path(&image.dir, "stock"), "#!/bin/sh\nexec \"$@\" $VALKEY_EXTRA_FLAGS\n").unwrap();
+        cli::command("install").args([&path(&image.dir, "stock"), &stock]).succeeds();
+        image.run("").env("VALKEY_EXTRA_FLAGS", "--appendonly no").fails(64, "Add --appendonly yes");
+
+        let (_, folder) = image.refusal("--appendonly no");
+        fs::remove_dir_all(image.dir.path().join(folder)).unwrap();
         assert_eq!(image.session("--appendonly no", &["DBSIZE"]), 3);
-        fs::remove_file(path(&image.dir, "dump.rdb")).unwrap();
-        assert_eq!(image.session("", &["DBSIZE"]), 2);
+        let (_, file) = image.refusal("");
+        fs::remove_file(image.dir.path().join(file)).unwrap();
+        assert_eq!(image.session("", &["DBSIZE"]), 0);
+    }
 
-        fs::remove_dir_all(path(&image.dir, "appendonlydir")).unwrap();
-        assert_eq!(image.session("--appendonly no", &["DBSIZE"]), 0);
+    fn an_empty_or_copied_append_only_file_is_not_the_newest(flavour) needs(own_config) {
+        let mut image = Image::new(flavour);
+        image.stock_session("", &["SET data 1"]);
+        next_second();
+        image.stock_session("lock.conf", &["PING"]);
+        let (remedy, _) = image.refusal("");
+        assert_eq!(image.session("--appendonly no --save 60 1", &["GET data"]), "1");
+        assert_eq!(image.session(&remedy, &["GET data"]), "1");
+
+        image.stock_session("lock.conf", &["SET stale 1"]);
+        image.stock_session("", &["SET data 2"]);
+        image.warns("", "copy the volume now, and add --appendonly no");
+        image.touch("dump.rdb appendonlydir/*");
+        image.warns("--appendonly no", "copy the volume now, and add --appendonly yes");
+        assert_eq!(image.session("--appendonly no", &["GET data"]), "2");
+        assert_eq!(image.session("--appendonly no --appendonly yes", &["GET stale"]), "1");
     }
 
     fn a_volume_starts_if_the_loaded_file_has_its_newest_data(flavour) needs(own_config) {
         // Neither file has data.
         let mut image = Image::new(flavour);
         image.stock_session("", &["PING"]);
-        image.session("", &["SET gone 1", "DEL gone"]);
-        image.session("--appendonly no", &["PING"]);
+        image.session("", &["PING"]);
 
-        // The snapshot is a backup, and a lease ends while the server is down.
-        let second = || UNIX_EPOCH.elapsed().unwrap().as_secs();
-        image.session("--save 3600 1", &["LOCK.ACQUIRE short alice 1000", "LOCK.ACQUIRE long alice 900000"]);
-        let taken = second();
+        // A backup ends after a lock that it lacks was taken. Only the real server starts.
+        let backup = ["CONFIG SET rdb-key-save-delay 200000", "SET data 1", "BGSAVE", "LOCK.ACQUIRE long alice 900000"];
+        let mut server = image.start(image.run(""));
+        wait_until("the data to load", || server.call("PING") == "PONG");
+        next_second();
+        server.pipeline(backup);
+        wait_until("the backup", || server.call("INFO persistence").as_text().contains("rdb_bgsave_in_progress:0"));
+        assert_eq!(image.session("", &["LOCK.ACQUIRE long bob 1000"]), Reply::NilBulk);
+
+        // A lease ends, and a server without the append-only file writes nothing.
+        image.session("--save 60 1", &["LOCK.ACQUIRE short alice 1000"]);
         let snapshot = fs::read(path(&image.dir, "dump.rdb")).unwrap();
-        wait_until("the lease to end", || second() > taken + 1);
-        // The comparison writes nothing, not even that expiry. The wrong argument keeps the real server from starting.
-        let writes = || fs::read(path(&image.dir, "appendonlydir/appendonly.aof.1.incr.aof")).unwrap();
-        let before = writes();
-        image.run("--no-such-setting 1").fails(1, "Comparing");
-        assert_eq!(writes(), before);
+        next_second();
+        next_second();
+        image.session("--appendonly no --save 60 1", &["PING"]);
         assert_eq!(image.session("", &["LOCK.ACQUIRE long bob 1000"]), Reply::NilBulk);
 
         // The snapshot is old, and its file new, as in a copy of the volume.
-        image.session("", &["SET data 1"]);
-        fs::write(path(&image.dir, "dump.rdb"), snapshot).unwrap();
-        assert_eq!(image.session("", &["GET data"]), "1");
+        image.session("", &["SET data 2"]);
+        fs::write(path(&image.dir, "dump.rdb"), &snapshot).unwrap();
+        assert_eq!(image.session("", &["GET data"]), "2");
+
+        // A rewrite has left the append-only file empty, beside an old backup.
+        let mut server = image.start(image.run(""));
+        wait_until("the data to load", || server.call("PING") == "PONG");
+        server.pipeline(["DEL data", "LOCK.RELEASE long alice", "BGREWRITEAOF"]);
+        wait_until("the file", || server.call("INFO persistence").as_text().contains("aof_rewrite_in_progress:0"));
+        assert_eq!(image.session("", &["EXISTS data long"]), 0);
 
         // The settings name other files.
         fs::create_dir(path(&image.dir, "other")).unwrap();
         let elsewhere = "--dir other --appenddirname parts --appendfilename a --dbfilename b";
-        image.session(elsewhere, &["SET elsewhere 1", "SAVE"]);
+        image.session(elsewhere, &["SET elsewhere 1"]);
+        image.session(elsewhere, &["SAVE"]);
         assert_eq!(image.session(elsewhere, &["GET elsewhere"]), "1");
-        image.stock_session("--dir other --dbfilename b", &["SET elsewhere 2"]);
-        image.run(elsewhere).fails(64, "has other data");
+        image.session(&format!("{elsewhere} --appendonly no"), &["SET elsewhere 2"]);
+        assert_eq!(image.session(elsewhere, &["GET elsewhere"]), "2");
+    }
+
+    fn a_snapshot_replaces_no_append_only_file_that_was_written_since(flavour) needs(own_config) {
+        let mut image = Image::new(flavour);
+        image.session("--save 3600 1", &["SET data 1"]);
+        // The second round switches the file off before it has had a write.
+        for value in ["2", "3"] {
+            image.session("--appendonly no", &[&format!("SET data {value}")]);
+            assert_eq!(image.session("", &["GET data"]), value);
+        }
+        image.session("--appendonly no", &["PING"]);
+        image.stock_session("lock.conf", &["SET data 4"]);
+        image.touch("appendonlydir/superseded-by-snapshot");
+        image.touch("dump.rdb");
+        assert_eq!(image.session("", &["GET data"]), "4");
+    }
+
+    fn a_start_after_an_orderly_stop_loads_the_data_once(flavour) needs(own_config) {
+        let mut image = Image::new(flavour);
+        image.session("--save 3600 1", &["SET data 1"]);
+        let stock = path(&image.dir, "docker-entrypoint.sh");
+        fs::remove_file(&stock).unwrap();
+        fs::write(path(&image.dir, "stock"), "#!/bin/sh\necho >>starts\nexec \"$@\"\n").unwrap();
+        cli::command("install").args([&path(&image.dir, "stock"), &stock]).succeeds();
+        assert_eq!(image.session("--save 3600 1", &["GET data"]), "1");
+        assert_eq!(fs::read_to_string(path(&image.dir, "starts")).unwrap(), "\n");
+    }
+
+    fn a_server_that_cannot_save_gets_no_save_points(flavour) needs(own_config) {
+        let mut image = Image::new(flavour);
+        let folder = path(&image.dir, "closed");
+        fs::create_dir(&folder).unwrap();
+        fs::write(path(&image.dir, "closed/log"), "").unwrap();
+        fs::set_permissions(&folder, fs::Permissions::from_mode(0o555)).unwrap();
+        let entrypoint = path(&image.dir, "entrypoint");
+        let mut arguments = "--appendonly no --dir closed".to_string();
+        if fs::metadata(&folder).unwrap().uid() == 0 {
+            // In a user namespace, root is another user and has no capabilities.
+            arguments = format!("unshare --user {entrypoint} redis-server lock.conf {arguments}");
+        }
+        image.warns(&arguments, "saves nothing");
+        assert_eq!(*image.session(&arguments, &["SET data 1", "CONFIG GET save"]).field("save"), "");
+        fs::set_permissions(&folder, fs::Permissions::from_mode(0o755)).unwrap();
     }
 
     fn without_the_append_only_file_the_image_saves_and_limits_leases(flavour) needs(own_config) {
