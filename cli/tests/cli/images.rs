@@ -615,7 +615,9 @@ on_servers! {
             ("--appendonly no", stock, "60000"),
             ("--appendonly no --save 60 1 --lock.max-ttl 5000", "60 1", "5000"),
             ("--appendonly no --save --lock.max-ttl 0", "", "0"),
-            (&loading, stock, "0"),
+            ("redis-server lock.conf --appendonly no", stock, "60000"),
+            (&loading, stock, "60000"),
+            (&format!("{loading} max-ttl 0"), stock, "0"),
         ] {
             let mut image = Image::new(flavour);
             let found = image.session(arguments, &["CONFIG GET save lock.max-ttl"]);
