@@ -598,7 +598,10 @@ fn start_with(lines: &[(&str, &str)], flavour: Flavour) {
     }
     let server = builder.start();
     for (name, value) in lines {
-        if !["loadmodule", "port", "bind", "notify-keyspace-events"].contains(name) {
+        if *name == "user" {
+            let (user, _) = value.split_once(' ').unwrap();
+            assert!(!server.call(("ACL", "GETUSER", user)).is_nil(), "{value}");
+        } else if !["loadmodule", "port", "bind", "notify-keyspace-events"].contains(name) {
             let reply = server.call(("CONFIG", "GET", *name));
             let value = on_loopback(value);
             assert_eq!(*reply.field(name), value.trim_matches('"'), "{name}");

@@ -59,23 +59,6 @@ fn refusal(flavour: Flavour, stopped: &Stopped, arguments: &[&str]) -> String {
     log.lines().last().unwrap().to_owned()
 }
 
-/// The first `sed` command in `docs/install.md`, without `sudo` and the file argument. It removes the modules' lines
-/// from a configuration file.
-fn editing_command() -> String {
-    let page = testkit::root().join("docs/install.md");
-    let page = fs::read_to_string(page).unwrap();
-    let line = page
-        .lines()
-        .find(|line| line.starts_with("sudo sed "))
-        .unwrap();
-    let (command, file) = line.trim_end_matches(" &&").rsplit_once(' ').unwrap();
-    assert!(
-        Path::new(file).extension().is_some_and(|end| end == "conf"),
-        "{line}"
-    );
-    command.strip_prefix("sudo ").unwrap().to_owned()
-}
-
 /// Reads a file under `packaging/`.
 fn packaged(path: &str) -> String {
     let folder = testkit::root().join("packaging");
@@ -199,18 +182,17 @@ on_every_server! {
         server.call("CONFIG SET lock.max-waiters 8");
         server.call("CONFIG REWRITE");
         let stopped = server.shutdown();
-        let both = fs::read(stopped.dir().join("server.conf")).unwrap();
         remove_lines(&stopped, "loadmodule ");
         let reason = refusal(flavour, &stopped, &[]);
         assert!(reason.contains("Module Configuration detected without loadmodule"), "{reason}");
 
         // The documented fix removes all lines of the module.
-        fs::write(stopped.dir().join("server.conf"), both).unwrap();
-        let status = Command::new("sh")
-            .args(["-c", &format!("{} server.conf", editing_command())])
+        let output = testkit::cli::command("redis-lock")
+            .args(["remove", "--yes", "server.conf"])
             .current_dir(stopped.dir())
-            .status();
-        assert!(status.unwrap().success());
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
         assert_eq!(module_lines(stopped.dir()), [""; 0]);
         let server = stopped.start();
         assert_eq!(server.call("LOCK.INFO k").error_code(), Some("ERR"));

@@ -57,6 +57,8 @@ import java.util.stream.Stream;
 
 /** Which applications start with {@code @WithLock}, and which do not. Runs with every version. */
 @Timeout(120)
+// The beans exist only for their annotations and signatures, and Spring instantiates them.
+@SuppressWarnings({"PMD.UncommentedEmptyMethodBody", "PMD.UseUtilityClass"})
 class WithLockStartUpTest {
     private final AnnotationConfigApplicationContext context =
             new AnnotationConfigApplicationContext();
