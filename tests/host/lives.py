@@ -14,6 +14,7 @@ from reader import CONFIGURATION, PASSWORD, QUOTED, Reader, primary_of
 from writes import counting
 
 from testkit import guide, wait_until
+from testkit.deployments import user_line
 
 SENTINEL_CONFIGURATION = "/etc/redis/sentinel.conf"
 
@@ -38,7 +39,9 @@ def start_server(reader, *lines):
 def start_sentinel(reader, primary):
     reader.host.shell("sudo apt-get install redis-sentinel; sudo systemctl stop redis-sentinel")
     reader.host.shell(f"sudo sed -i -E '/mymaster|hostnames/d' {SENTINEL_CONFIGURATION}")
-    lines = [f"sentinel monitor main {primary.name} 6379 2", f"sentinel auth-pass main {QUOTED}"]
+    # Sentinel 7.0 saves a password without quotes, and then cannot start with an unusual one.
+    lines = [f"sentinel monitor main {primary.name} 6379 2"]
+    lines += ["sentinel auth-user main sentinel", "sentinel auth-pass main sentinel"]
     if reader.has_tls:
         lines += ["sentinel resolve-hostnames yes", "sentinel announce-hostnames yes"]
         lines += [f"sentinel announce-ip {reader.name}", "tls-replication yes"]
@@ -208,7 +211,7 @@ def start_under_sentinel(everybody):
         if reader is not primary:
             lines += [f"replicaof {primary.name} 6379", f"masterauth {QUOTED}"]
             lines += ["tls-replication yes"] * reader.has_tls
-        start_server(reader, *lines)
+        start_server(reader, *lines, user_line("sentinel", "Sentinel"))
     for replica in replicas:
         replica.wait_for("master_link_status", "up")
     for reader in everybody:

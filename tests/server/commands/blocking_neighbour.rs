@@ -152,7 +152,7 @@ on_servers! {
             assert_eq!(server.call(&increment), count);
             server.command_stats("eval_ro").calls
         };
-        let scripts = if needs_script(flavour) { 1 } else { 0 };
+        let scripts = u64::from(needs_script(flavour));
         assert_eq!(scripts_after(1), 0);
         server.load_indexer();
         assert_eq!(scripts_after(2), scripts);
