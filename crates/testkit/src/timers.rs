@@ -24,7 +24,7 @@ impl Server {
             .map(|entry| entry.unwrap())
             // Ignore errors, since other descriptors may be closed during the scan.
             .filter(|entry| {
-                fs::read_link(entry.path()).is_ok_and(|to| *to == *"anon_inode:[timerfd]")
+                fs::read_link(entry.path()).is_ok_and(|to| to.as_os_str() == "anon_inode:[timerfd]")
             })
             .map(|entry| {
                 let about = process.join("fdinfo").join(entry.file_name());

@@ -303,7 +303,8 @@ impl World {
                 // to the client.
                 let from = &mut self.clients[number].from[node];
                 if from.len() == 1
-                    && let Some(reply) = from.pop_front_if(|back| matches!(back, Back::Reply(..)))
+                    && matches!(from.front(), Some(Back::Reply(..)))
+                    && let Some(reply) = from.pop_front()
                 {
                     return self.returned(setup, number, node, reply);
                 }
