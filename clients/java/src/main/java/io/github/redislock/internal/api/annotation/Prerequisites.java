@@ -3,6 +3,7 @@ package io.github.redislock.internal.api.annotation;
 import org.springframework.aop.framework.autoproxy.AbstractAdvisorAutoProxyCreator;
 import org.springframework.aop.framework.autoproxy.DefaultAdvisorAutoProxyCreator;
 import org.springframework.beans.factory.ListableBeanFactory;
+import org.springframework.scheduling.annotation.AsyncAnnotationBeanPostProcessor;
 import org.springframework.scheduling.config.TaskManagementConfigUtils;
 
 /** Refuses an application that lacks what an annotated method relies on. */
@@ -30,7 +31,10 @@ public final class Prerequisites {
     }
 
     private static boolean hasAsync(ListableBeanFactory beans) {
-        return beans.containsBean(TaskManagementConfigUtils.ASYNC_ANNOTATION_PROCESSOR_BEAN_NAME)
+        // The processor's bean name differs between Spring's versions, so look for its type.
+        String[] processors =
+                beans.getBeanNamesForType(AsyncAnnotationBeanPostProcessor.class, false, false);
+        return processors.length > 0
                 || beans.containsBean(TaskManagementConfigUtils.ASYNC_EXECUTION_ASPECT_BEAN_NAME);
     }
 
