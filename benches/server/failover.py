@@ -1,7 +1,7 @@
 """For how long no lock is granted after a planned failover or a crash, beside a plain SET.
 
 A probe on each server sends both over and over, so the figures leave out the time that a client
-takes to find the new primary. The servers have the settings of docs/failures.md.
+takes to find the new primary. The servers have the settings of docs/operate/failures.md.
 """
 
 import contextlib

@@ -1,4 +1,4 @@
-# The root of the project is the build context. docs/deployment.md explains the three targets.
+# The root of the project is the build context. docs/operate/deployment.md explains the three targets.
 #
 # Your own image, with the module's files added:
 #

@@ -2,7 +2,7 @@
 #
 #   docker build --file packaging/docker/Dockerfile --target addon --build-arg BASE=redis:8.8 --tag redis-with-lock .
 #
-# If the server has a configuration file, put the loadmodule line there instead: see docs/deployment.md.
+# If the server has a configuration file, put the loadmodule line there instead: see docs/operate/deployment.md.
 name: shop
 services:
   redis:

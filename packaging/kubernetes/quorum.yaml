@@ -28,10 +28,10 @@ metadata:
   name: locks
 spec:
   serviceName: locks
-  # The same number as in REDIS_LOCK_NODES. Never scale it: see "Change the nodes" in docs/quorum-operations.md.
+  # The same number as in REDIS_LOCK_NODES. Never scale it: see "Change the nodes" in docs/operate/quorum-operations.md.
   replicas: 3
   podManagementPolicy: Parallel
-  # Twice lock.quorum-max-ttl and a margin must pass before the next pod stops: see "Restarts" in docs/quorum.md.
+  # Twice lock.quorum-max-ttl and a margin must pass before the next pod stops: see "Restarts" in docs/operate/quorum.md.
   minReadySeconds: 123
   selector: &selector
     matchLabels: &labels {app.kubernetes.io/name: locks}

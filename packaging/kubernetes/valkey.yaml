@@ -6,7 +6,7 @@
 # there to copy the library out of; the server is that of the chart.
 #
 # Prefer one server, or quorum.yaml, to Sentinel. With the settings that make its failovers safe, every
-# `helm upgrade` that restarts the pods pauses locking: see "Which layout to choose" in docs/failures.md.
+# `helm upgrade` that restarts the pods pauses locking: see "Which layout to choose" in docs/operate/failures.md.
 extraInitContainers:
   - name: redis-lock
     image: redis-lock

@@ -1,5 +1,5 @@
 //! Commands, settings and `INFO` fields from earlier releases, kept as aliases of the current ones.
-//! `docs/compatibility.md` lists them.
+//! `docs/reference/compatibility.md` lists them.
 //!
 //! Nearly all are from the time when this module was also the coordinator of a quorum.
 

@@ -64,7 +64,7 @@ pub(crate) fn on_event(ctx: Context<'_>, locks: &mut Locks, event: &Event<'_>) {
         };
         locks.deprecated.is_used = true;
         ctx.log(&format!(
-            "redis-lock: lock.{} is a deprecated name for a setting of the module quorum, see docs/compatibility.md",
+            "redis-lock: lock.{} is a deprecated name for a setting of the module quorum, see docs/reference/compatibility.md",
             alias.name().to_string_lossy()
         ));
     }

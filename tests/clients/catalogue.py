@@ -57,7 +57,7 @@ def scenario(name, has_cluster=True):
 
 
 def migration(language, command, *preparation):
-    """The code of docs/migrating.md, before and after, at work together."""
+    """The code of docs/reference/migrating.md, before and after, at work together."""
     return Client(
         f"migration-{language}",
         "tests/interop",

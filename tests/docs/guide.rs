@@ -10,12 +10,12 @@ use crate::Page;
 const GUIDE: [&str; 8] = [
     "README.md",
     "docs/locks.md",
-    "docs/install.md",
-    "docs/setup.md",
-    "docs/failures.md",
+    "docs/operate/install.md",
+    "docs/operate/setup.md",
+    "docs/operate/failures.md",
     "docs/jobs.md",
-    "docs/upgrade.md",
-    "docs/quorum.md",
+    "docs/operate/upgrade.md",
+    "docs/operate/quorum.md",
 ];
 
 fn last_line(path: &str) -> String {

@@ -84,14 +84,14 @@ const PASTED: [&str; 3] = ["README.md", "README.zh-CN.md", "docs/locks.md"];
 
 /// The pages whose `bash` blocks `tests/runbooks` executes.
 const RUNBOOKS: &[&str] = &[
-    "docs/cluster.md",
-    "docs/compatibility.md",
+    "docs/operate/cluster.md",
+    "docs/reference/compatibility.md",
     "docs/jobs.md",
-    "docs/operations.md",
-    "docs/quorum-operations.md",
-    "docs/runbooks.md",
-    "docs/setup.md",
-    "docs/upgrade.md",
+    "docs/operate/operations.md",
+    "docs/operate/quorum-operations.md",
+    "docs/operate/runbooks.md",
+    "docs/operate/setup.md",
+    "docs/operate/upgrade.md",
 ];
 
 /// Reads the Markdown pages whose examples are tested, sorted by path.
@@ -109,6 +109,8 @@ fn pages() -> Vec<Page> {
         "docs",
         "docs/contributing",
         "docs/contributing/design",
+        "docs/operate",
+        "docs/reference",
         "docs/zh-CN",
         "examples",
     ]
@@ -529,7 +531,7 @@ fn check_shell(line: &str, flavour: Flavour) -> Result<(), String> {
             let is_rule = |line: &str| line.starts_with(&rule) || line == rule.trim_end();
             exists(makefile.lines().any(is_rule), target)
         }
-        // Check only that the subcommand exists. `cli/tests/cli/page.rs` runs the full commands in docs/cli.md.
+        // Check only that the subcommand exists. `cli/tests/cli/page.rs` runs the full commands in docs/reference/cli.md.
         ["redis-lock", subcommand, ..] => {
             let help = cli::command("redis-lock")
                 .args([subcommand, "--help"])
@@ -628,7 +630,7 @@ on_every_server! {
         let all = help.iter().map(|(syntax, _)| syntax.clone());
         assert_eq!(shown.collect::<BTreeSet<_>>(), all.collect::<BTreeSet<_>>());
 
-        let text = Page::read("docs/commands.md").text;
+        let text = Page::read("docs/reference/commands.md").text;
         for (syntax, summary) in help {
             let name = name_of(&syntax);
             let (_, section) = text
@@ -656,11 +658,11 @@ on_every_server! {
         }
     }
 
-    /// `docs/operations.md` lists the modules' settings with their defaults, and their `INFO` fields. Deprecated names
+    /// `docs/operate/operations.md` lists the modules' settings with their defaults, and their `INFO` fields. Deprecated names
     /// are exempt.
     fn the_operating_guide_is_complete(flavour) {
         let server = Server::start(flavour);
-        let text = Page::read("docs/operations.md").text;
+        let text = Page::read("docs/operate/operations.md").text;
 
         let settings = server.call("CONFIG GET lock.* quorum.*");
         assert!(!settings.items().is_empty());

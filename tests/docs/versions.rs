@@ -9,7 +9,7 @@ const STATED: [(&str, &str); 12] = [
     ("CHANGELOG.md", "\n## {}\n"),
     ("README.md", "redis-lock_{}-1"),
     ("README.zh-CN.md", "redis-lock_{}-1"),
-    ("docs/install.md", "redis-lock_{}-1"),
+    ("docs/operate/install.md", "redis-lock_{}-1"),
     ("docs/zh-CN/install.md", "redis-lock_{}-1"),
     ("clients/go/api.go", "\nconst Version = \"{}\""),
     ("clients/java/README.md", "<version>{}</version>"),

@@ -213,7 +213,7 @@ def new_server(product, checkout):
 
 
 def command_with_a_shell(checkout):
-    (words,) = re.findall(r"`(exec /usr/share/[^`]*)`", (ROOT / "docs" / PAGE).read_text())
+    (words,) = re.findall(r"`(exec /usr/share/[^`]*)`", guide.text(PAGE))
     start("redis-lock", "sh", "-c", words, options=["--env=PASSWORD=secret"])
     client = connect(login="secret")
     assert setting(client, "appendfsync") == "always"

@@ -1,4 +1,4 @@
-"""The Python code of docs/migrating.md: old and new programs work at the same time, and no piece of their work
+"""The Python code of docs/reference/migrating.md: old and new programs work at the same time, and no piece of their work
 is lost."""
 
 import os

@@ -1,4 +1,4 @@
-"""What an operator changes in a quorum between faults, as docs/quorum-operations.md says."""
+"""What an operator changes in a quorum between faults, as docs/operate/quorum-operations.md says."""
 
 import faults
 

@@ -1,4 +1,4 @@
-"""Follows docs/setup.md and jobs.md, host by host, on servers with data and passwords."""
+"""Follows docs/operate/setup.md and jobs.md, host by host, on servers with data and passwords."""
 
 import contextlib
 import json

@@ -1,4 +1,4 @@
-"""Follows docs/install.md: loads the module into a running server, and removes it."""
+"""Follows docs/operate/install.md: loads the module into a running server, and removes it."""
 
 import contextlib
 import subprocess

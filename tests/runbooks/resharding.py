@@ -1,4 +1,4 @@
-"""Executes docs/cluster.md beside held locks, and leaves slots open for the doctor and failover."""
+"""Executes docs/operate/cluster.md beside held locks, and leaves slots open for the doctor and failover."""
 
 import contextlib
 import json

@@ -1,4 +1,4 @@
-"""Executes docs/runbooks.md and its variants under load: an upgrade, two restarts, a rollback."""
+"""Executes docs/operate/runbooks.md and its variants under load: an upgrade, two restarts, a rollback."""
 
 import contextlib
 import time

@@ -8,7 +8,7 @@ def documented_rules(role: str, on: str = "server") -> list[str]:
 
     `on` is the column: server, coordinator or Sentinel.
     """
-    page = (ROOT / "docs/operations.md").read_text()
+    page = (ROOT / "docs/operate/operations.md").read_text()
     section = page.split("\n## Access\n")[1].split("\n## ")[0]
     head, *rows = (line[2:-2].split(" | ") for line in section.splitlines() if line[:2] == "| ")
     (row,) = (row for row in rows if row[0] == role)

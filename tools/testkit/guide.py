@@ -8,7 +8,9 @@ from .tls import make_certificates
 
 
 def text(page: str) -> str:
-    return (ROOT / "docs" / page).read_text()
+    """The English page with this file name."""
+    paths = (ROOT / "docs" / folder / page for folder in ("operate", "reference", "."))
+    return next(path for path in paths if path.exists()).read_text()
 
 
 def block(page: str, *words: str, language: str = r"\w+") -> str:

@@ -6,8 +6,8 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
+from . import guide
 from .deployments import Deployment, Monitored, Replicated, Sharded
-from .paths import ROOT
 
 # A function that the reader supplies prints this, its name and its arguments, and awaits a line.
 CALL = "supplied:"
@@ -16,7 +16,7 @@ PAGES = ["runbooks.md", "cluster.md", "compatibility.md", "quorum-operations.md"
 
 
 def blocks() -> dict[str, str]:
-    text = "".join((ROOT / "docs" / page).read_text() for page in PAGES)
+    text = "".join(guide.text(page) for page in PAGES)
     found = [
         (section.partition("\n")[0], "".join(code))
         for section in re.split(r"^#+ ", text, flags=re.M)

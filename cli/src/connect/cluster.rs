@@ -25,7 +25,7 @@ pub(crate) struct Member {
     pub(crate) shard: usize,
 }
 
-/// Selects the command that reads the slot map. The choice follows from the ACL roles in docs/operations.md: the
+/// Selects the command that reads the slot map. The choice follows from the ACL roles in docs/operate/operations.md: the
 /// role for `redis-lock run` may send `CLUSTER SLOTS`, while the roles for the other subcommands may send
 /// `CLUSTER SHARDS`.
 #[derive(Clone, Copy)]

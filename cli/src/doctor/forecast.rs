@@ -26,7 +26,7 @@ pub(super) enum Replacement {
 }
 
 /// Computes the length of this server's quiet time, the pause on grants that can follow a restart or promotion. See
-/// docs/guarantees.md for the formula. Returns `None` if a required setting is unknown.
+/// docs/reference/guarantees.md for the formula. Returns `None` if a required setting is unknown.
 fn quiet_ms(member: &Member) -> Option<u64> {
     let max_ttl = member.number(MAX_TTL)?;
     if max_ttl == 0 {

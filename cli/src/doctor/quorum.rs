@@ -123,7 +123,7 @@ fn check_speed(coordinator: &mut Member, listed: &[Listed]) {
 
 /// If this node started recently, adds a warning and returns the milliseconds until another node may be stopped.
 ///
-/// The wait is twice `lock.quorum-max-ttl`, plus the same safety margin as in docs/quorum-operations.md. During the
+/// The wait is twice `lock.quorum-max-ttl`, plus the same safety margin as in docs/operate/quorum-operations.md. During the
 /// first half, the leases from before the restart expire, whether the node reloaded or forgot them. By the end of the
 /// second half, every remaining holder has renewed its lock, which restores the lock on this node.
 fn note_recent_start(node: &mut Member) -> Option<u64> {

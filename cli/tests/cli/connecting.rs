@@ -1,5 +1,5 @@
 //! Tests how the subcommands connect: to a cluster, through Sentinel, with TLS, to another database, and to a quorum.
-//! Most tests log in as the ACL users that docs/operations.md recommends.
+//! Most tests log in as the ACL users that docs/operate/operations.md recommends.
 
 use crate::support::{
     Expect, Wrapper, add_documented_user, has_line, login, redis_lock, redis_lock_at, urls,

@@ -7,7 +7,7 @@ use crate::support::{
 use testkit::access::documented_rules;
 use testkit::{Flavour, Raw, Sentinels, Server, ServerBuilder, address, on_servers, wait_until};
 
-/// The ACL users that docs/cli.md recommended for `doctor` and `failover` in release 0.1.3, without `+lock.qinfo`.
+/// The ACL users that docs/reference/cli.md recommended for `doctor` and `failover` in release 0.1.3, without `+lock.qinfo`.
 const FORMER_USERS: [&str; 2] = [
     "operator on >secret ~* +info +scan +dbsize +lock.info +lock.queue +lock.contended +lock.watched +lock.slowlog \
      +select +asking +cluster|shards +lock.release +lock.doctor +pubsub|numsub +subscribe &__sentinel__:hello",

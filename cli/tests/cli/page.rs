@@ -1,4 +1,4 @@
-//! Runs the lines of docs/jobs.md and docs/cli.md that start with `redis-lock`.
+//! Runs the lines of docs/jobs.md and docs/reference/cli.md that start with `redis-lock`.
 
 use crate::support::{Expect, Terminal};
 use std::fs;
@@ -15,7 +15,7 @@ on_servers! {
         for job in ["backup", "report", "encode"] {
             symlink("/bin/echo", server.dir().join(job)).unwrap();
         }
-        let pages = ["docs/jobs.md", "docs/cli.md"].map(|page| fs::read_to_string(root().join(page)).unwrap()).concat();
+        let pages = ["docs/jobs.md", "docs/reference/cli.md"].map(|page| fs::read_to_string(root().join(page)).unwrap()).concat();
         for line in pages.lines().filter(|line| line.starts_with("redis-lock")) {
             if line == "redis-lock top" {
                 let url = format!("REDIS_URL={}", cli::url(&server));

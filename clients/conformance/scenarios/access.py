@@ -1,4 +1,4 @@
-"""The ACL rules of docs/operations.md are enough for each client."""
+"""The ACL rules of docs/operate/operations.md are enough for each client."""
 
 from testkit import Cluster, Sentinel, wait_until
 from testkit.access import documented_rules

@@ -6,7 +6,7 @@ use crate::root;
 
 /// The ACL rules for `role` in the guide's "Access" table. `on` selects the column: server, coordinator or Sentinel.
 pub fn documented_rules(role: &str, on: &str) -> String {
-    let page = fs::read_to_string(root().join("docs/operations.md")).expect("the guide");
+    let page = fs::read_to_string(root().join("docs/operate/operations.md")).expect("the guide");
     let (_, section) = page.split_once("\n## Access\n").expect("the section");
     let row = |name: &str| {
         let start = format!("| {name} |");

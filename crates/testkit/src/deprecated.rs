@@ -1,9 +1,9 @@
 //! Identifies deprecated commands, settings and `INFO` fields. Tests that iterate over all names skip these, since they
 //! are tested separately.
 
-/// Whether `docs/compatibility.md` lists a command, a setting or an `INFO` field as deprecated.
+/// Whether `docs/reference/compatibility.md` lists a command, a setting or an `INFO` field as deprecated.
 pub fn is_deprecated(name: &str) -> bool {
-    let page = include_str!("../../../docs/compatibility.md");
+    let page = include_str!("../../../docs/reference/compatibility.md");
     let (_, table) = page
         .split_once("| deprecated | use |\n")
         .expect("a table of deprecated names");

@@ -1,5 +1,5 @@
 // What a fleet member with redsync or with bsm/redislock does, told by lines on its input: see ../fleets.py.
-// With "migrate" it runs the code of docs/migrating.md.
+// With "migrate" it runs the code of docs/reference/migrating.md.
 package main
 
 import (

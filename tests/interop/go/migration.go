@@ -8,7 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// migrate runs the code of docs/migrating.md: old and new programs work at the same time, and no piece of
+// migrate runs the code of docs/reference/migrating.md: old and new programs work at the same time, and no piece of
 // their work is lost.
 func migrate() {
 	const orders = 10

@@ -1,4 +1,4 @@
-// The Node.js code of docs/migrating.md: old and new programs work at the same time, and no piece of their work
+// The Node.js code of docs/reference/migrating.md: old and new programs work at the same time, and no piece of their work
 // is lost.
 
 import assert from "node:assert/strict";

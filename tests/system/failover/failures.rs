@@ -1,7 +1,7 @@
 //! Tests of primary failures that lose a lock under Sentinel, and of ways to avoid the loss.
 //!
 //! Each failure is injected twice. With the server's defaults, the lock ends up with two holders. With the settings of
-//! `docs/failures.md`, it is not granted again before the first lease ends.
+//! `docs/operate/failures.md`, it is not granted again before the first lease ends.
 
 use std::env;
 use std::thread;
@@ -231,7 +231,7 @@ fn two_hold_the_lock(flavour: Flavour, fail: fn(Scene) -> Aftermath) {
     assert!(Instant::now() < after.held_until);
 }
 
-/// Asserts that the settings of `docs/failures.md` prevent a second holder. If `waits` is true, waits for the next
+/// Asserts that the settings of `docs/operate/failures.md` prevent a second holder. If `waits` is true, waits for the next
 /// grant, which must come after the first lease has ended. Otherwise checks that the pause in grants (`lock_quiet_ms`)
 /// outlasts that lease.
 fn one_holds_the_lock(flavour: Flavour, fail: fn(Scene) -> Aftermath, waits: bool) {

@@ -1,4 +1,4 @@
-//! Verifies `docs/failures.md`: failures that lose locks, and the *quiet time* after them, in which a server grants no
+//! Verifies `docs/operate/failures.md`: failures that lose locks, and the *quiet time* after them, in which a server grants no
 //! new locks so that the lost leases can expire.
 //!
 //! - `failures`: failures of a primary that give a lock to two holders by default, but not with the documented
@@ -16,7 +16,7 @@
 //! - `files`: which append-only files a server trusts at startup.
 //! - `inherited`: holds and quiet times inherited from a primary or across a restart.
 //!
-//! These tests do not verify what `docs/guarantees.md` says about how soon Sentinel demotes the old primary, and how
+//! These tests do not verify what `docs/reference/guarantees.md` says about how soon Sentinel demotes the old primary, and how
 //! `WAIT` behaved before Redis 7.0.12.
 
 mod cluster;

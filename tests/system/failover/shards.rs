@@ -1,4 +1,4 @@
-//! Starts a cluster with replica migration disabled, as `docs/failures.md` requires. The first shard serves nearly all
+//! Starts a cluster with replica migration disabled, as `docs/operate/failures.md` requires. The first shard serves nearly all
 //! slots, and each other shard serves one.
 
 use testkit::{Server, ServerBuilder, free_port};

@@ -17,7 +17,7 @@ const FAILED_OVER: Manners = Manners {
     is_cluster: false,
 };
 
-/// The settings that `docs/failures.md` recommends for safe failovers, with shorter times.
+/// The settings that `docs/operate/failures.md` recommends for safe failovers, with shorter times.
 const SAFE: [(&str, &str); 3] = [
     ("lock.max-ttl", "2000"),
     ("min-replicas-to-write", "1"),

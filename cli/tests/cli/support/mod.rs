@@ -78,7 +78,7 @@ impl Expect for Command {
 }
 
 /// Creates the ACL user `role`, with the password `secret` and the permissions that
-/// docs/operations.md lists for that role.
+/// docs/operate/operations.md lists for that role.
 pub(crate) fn add_documented_user(server: &Server, role: &str) {
     let has = |command| !server.call(("COMMAND", "INFO", command)).items()[0].is_nil();
     for (command, on) in [("lock.info", "server"), ("lock.qinfo", "coordinator")] {

@@ -1,4 +1,4 @@
-// What the server's locks mean, as docs/commands.md has it. Time is an argument, in milliseconds.
+// What the server's locks mean, as docs/reference/commands.md has it. Time is an argument, in milliseconds.
 
 const MAX_PLACES_OF_AN_OWNER = 100;
 

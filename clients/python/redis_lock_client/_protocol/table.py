@@ -1,6 +1,6 @@
 """What a server does with the requests that the package sends, for locks in memory.
 
-docs/commands.md is the specification. Instants are seconds, and each call is told the time.
+docs/reference/commands.md is the specification. Instants are seconds, and each call is told the time.
 """
 
 import itertools

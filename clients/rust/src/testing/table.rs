@@ -1,4 +1,4 @@
-//! Who holds and who waits for each key, by the rules of `docs/commands.md`. No I/O and no clock.
+//! Who holds and who waits for each key, by the rules of `docs/reference/commands.md`. No I/O and no clock.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

@@ -214,7 +214,7 @@ impl Break {
     ///   because an up-to-date snapshot passes the first two checks.
     ///
     /// A replica that returns in time from such a snapshot can still hide that another primary has renewed leases.
-    /// This is a known limit, listed in `docs/guarantees.md`.
+    /// This is a known limit, listed in `docs/reference/guarantees.md`.
     fn has_followed_nobody_else(&self, from: Position, now: Now) -> bool {
         let Contact { at, acknowledged } = self.last_contact;
         (from.id == acknowledged.id || !Rule::OwnHistory.applies())

@@ -1,5 +1,5 @@
 //! Starts the deployments on which the cost of events, such as restarts, is measured. They use the lease limit and the
-//! replication settings that `docs/failures.md` recommends.
+//! replication settings that `docs/operate/failures.md` recommends.
 
 use std::mem;
 
@@ -32,7 +32,7 @@ pub(super) enum Layout {
 /// The servers' persistence, unless the [`Layout`] overrides it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Persistence {
-    /// An append-only file with the default `appendfsync everysec`, as `docs/append-only.md` advises for replicas.
+    /// An append-only file with the default `appendfsync everysec`, as `docs/operate/append-only.md` advises for replicas.
     EverySecond,
     Snapshots,
 }

@@ -1,4 +1,4 @@
-//! Functions that cause the events in the cost table of `docs/guarantees.md`. After each, the current primary is the
+//! Functions that cause the events in the cost table of `docs/reference/guarantees.md`. After each, the current primary is the
 //! first entry of `Deployment::servers`.
 
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! Verifies the table "The cost of each event" in `docs/guarantees.md`, which supplies the expected results.
+//! Verifies the table "The cost of each event" in `docs/reference/guarantees.md`, which supplies the expected results.
 //!
 //! By default each event runs on either Redis or Valkey, with an append-only file. `REDIS_LOCK_EVENTS=all` runs it on
 //! both where possible, with and without that file. Any other value works like `all`, but selects only the table rows
@@ -37,7 +37,7 @@ enum On {
 
 type Event = (On, Layout, u64, fn(&mut Deployment));
 
-/// Each event in the cost table of `docs/guarantees.md`, in order, with the scenarios that test it.
+/// Each event in the cost table of `docs/reference/guarantees.md`, in order, with the scenarios that test it.
 #[rustfmt::skip]
 const ROWS: &[(&str, &[Event])] = {
     use Layout::{AppendOnly, Cluster, Durable, Pair, Plain, Sentinel, Snapshots, TwoShards};
@@ -120,10 +120,10 @@ const ROWS: &[(&str, &[Event])] = {
     ]
 };
 
-/// Parses the cost table in `docs/guarantees.md` into each row's event and expected results. Text after a comma in a
+/// Parses the cost table in `docs/reference/guarantees.md` into each row's event and expected results. Text after a comma in a
 /// result cell is a remark, and is dropped.
 fn table() -> Vec<(String, Vec<String>)> {
-    let page = fs::read_to_string(root().join("docs/guarantees.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/reference/guarantees.md")).unwrap();
     let (_, section) = page.split_once("## The cost of each event").unwrap();
     let lines = section.lines().skip_while(|line| !line.starts_with('|'));
     let row = |line: &str| {

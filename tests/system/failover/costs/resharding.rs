@@ -1,4 +1,4 @@
-//! Functions that cause the resharding events in the cost table of `docs/guarantees.md`. After each, the primary that
+//! Functions that cause the resharding events in the cost table of `docs/reference/guarantees.md`. After each, the primary that
 //! has the locks is the first entry of `Deployment::servers`.
 
 use std::mem;

@@ -4,7 +4,7 @@
 //! the [`stage`] waits until every lane has a holder, so every run covers every combination. The seed determines the
 //! order of the changes, how each request waits, and what holders do.
 //!
-//! No slot migrates during the pause in grants after a failover (the quiet time), since `docs/guarantees.md` excludes
+//! No slot migrates during the pause in grants after a failover (the quiet time), since `docs/reference/guarantees.md` excludes
 //! that case. A client that is cut off counts as a holder until its lease ends.
 //!
 //! `REDIS_LOCK_ROUNDS` sets how often all changes are repeated. `make crossed` is a long run.

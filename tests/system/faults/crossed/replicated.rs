@@ -195,7 +195,7 @@ impl Replicated {
         let (old, old_port) = (self.shard.primary(), self.port());
         self.proxy(old).cut_off_from_all_but(&[]);
         // Wait until the old primary refuses writes before promoting a replica. Sentinel would wait at least that long
-        // with the timeout that `docs/failures.md` recommends.
+        // with the timeout that `docs/operate/failures.md` recommends.
         eventually("the primary to refuse writes", || good_replicas(old) == 0);
         stage.may_lose_writes_since(replicated);
         self.shard.0.rotate_left(1);

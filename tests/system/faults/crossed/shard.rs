@@ -6,7 +6,7 @@ use testkit::{Flavour, Server, ServerBuilder};
 use super::lanes::MAX_TTL;
 use super::stage::{Stage, eventually};
 
-/// Configures a server for safe failovers as in `docs/failures.md`, but with shorter leases. It also uses
+/// Configures a server for safe failovers as in `docs/operate/failures.md`, but with shorter leases. It also uses
 /// `appendfsync always`, so that a restart loses no data.
 pub(super) fn member(flavour: Flavour) -> ServerBuilder {
     Server::build(flavour)

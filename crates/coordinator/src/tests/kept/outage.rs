@@ -7,7 +7,7 @@ use super::world::{Client, Verdict, World};
 const TTL: u64 = 60_000;
 const BLOCKED: &str = "a free lock was not granted";
 
-/// How many missed messages a coordinator keeps per node, as stated in `docs/quorum-operations.md`.
+/// How many missed messages a coordinator keeps per node, as stated in `docs/operate/quorum-operations.md`.
 const CAPACITY: usize = 2_000;
 /// How many missed messages a coordinator resends to a node at a time.
 const MAX_IN_FLIGHT: usize = 32;

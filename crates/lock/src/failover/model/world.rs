@@ -1,6 +1,6 @@
 //! Simulates one lock on servers that replicate as Redis does, using the real `Failover`, `Quiet` and `Fence`.
 //!
-//! The failover rules rely on the assumptions in `docs/guarantees.md`. A comment with "Assumption:" marks code that
+//! The failover rules rely on the assumptions in `docs/reference/guarantees.md`. A comment with "Assumption:" marks code that
 //! keeps the simulation within those assumptions.
 
 use crate::failover::{

@@ -18,7 +18,7 @@ import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactor
 import org.springframework.integration.redis.util.RedisLockRegistry;
 import org.springframework.integration.support.locks.LockRegistry;
 
-/** The code of docs/migrating.md: programs of each step work at the same time, and no piece of their work is lost. */
+/** The code of docs/reference/migrating.md: programs of each step work at the same time, and no piece of their work is lost. */
 final class Migration {
     private static final int PORT = Integer.parseInt(System.getenv("REDIS_PORT"));
     private static final int THREADS = 4;

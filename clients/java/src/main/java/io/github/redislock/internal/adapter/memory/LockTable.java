@@ -16,7 +16,7 @@ import java.util.function.Consumer;
 import java.util.stream.Stream;
 
 /**
- * The locks of a server, as docs/commands.md describes them. It has no clock, thread or mutex.
+ * The locks of a server, as docs/reference/commands.md describes them. It has no clock, thread or mutex.
  * Times are nanoseconds.
  *
  * <p>No reply gets lost in memory, so it remembers no releases.
