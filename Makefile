@@ -335,7 +335,7 @@ test-clients-released: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$
 test-clients-released: servers build $(RELEASES)/$(RELEASE)/$(LIBRARY) $(RELEASES)/$(RELEASE)-source ## Run the client packages on the last release's module, and the reverse
 	scripts/install-deps --clients
 	REDIS_LOCK_MODULE="$(OLD_MODULE)" python3 clients/conformance/run.py $(PACKAGES) --skip tests installs $(if $(BUILT),build) \
-	  $(if $(filter 0.1.1 0.1.2,$(RELEASE)),--old-module) $(if $(ONLY),--only $(ONLY))
+	  $(if $(COMMIT_$(RELEASE)),--old-module $(RELEASE)) $(if $(ONLY),--only $(ONLY))
 	for name in default redis-7.0.15 redis-8.2.3 valkey-9.1.2; do ln -sfn "$(abspath .servers/default)" $(RELEASED)/$$name; done
 	REDIS_LOCK_SERVERS="$(abspath $(RELEASED))" python3 $(RELEASED)/clients/conformance/run.py $(PACKAGES) --only $(or $(ONLY),_)
 

@@ -56,7 +56,14 @@ def parse_options():
         "--only", nargs="+", metavar="WORD", help="just the scenarios with one of these words"
     )
     parser.add_argument("--skip", nargs="+", choices=STEPS, default=[], help="steps to leave out")
-    parser.add_argument("--old-module", action="store_true", help="the module is of an older release")
+    parser.add_argument(
+        "--old-module",
+        nargs="?",
+        const="0.1.2",
+        type=lambda release: tuple(map(int, release.split("."))),
+        metavar="RELEASE",
+        help="the module is of this older release",
+    )
     parser.add_argument("--jobs", type=int, default=16, help="scenarios that run side by side")
     options = parser.parse_args()
     if options.only:
@@ -87,7 +94,8 @@ def can_build(target):
 
 
 def is_selected(scenario, target, options):
-    if not scenario.applies_to(target) or (scenario.new_module and options.old_module):
+    is_too_new = options.old_module and options.old_module < scenario.since
+    if not scenario.applies_to(target) or is_too_new:
         return False
     only = target.version.only
     if only and not any(word in scenario.name for word in only):

@@ -1,4 +1,4 @@
-"""A default ttl follows the server's limit."""
+"""A package follows what the server allows: its longest lease, and its options."""
 
 import time
 
@@ -20,7 +20,7 @@ def follows(driver, deployment, set_limit):
     assert lock.release()
 
 
-@scenario(new_module=True, reach=Reach.PACKAGES)
+@scenario(since=(0, 1, 3), reach=Reach.PACKAGES)
 def default_ttl_on_a_server(trial):
     server = trial.server()
     driver = trial.driver(server)
@@ -39,7 +39,7 @@ def default_ttl_on_a_server(trial):
     pass_on(requests)
 
 
-@scenario(new_module=True, reach=Reach.PACKAGES)
+@scenario(since=(0, 1, 3), reach=Reach.PACKAGES)
 def default_ttl_over_a_quorum(trial):
     quorum = Quorum(trial)
 
@@ -48,3 +48,16 @@ def default_ttl_over_a_quorum(trial):
             node.call("CONFIG", "SET", "lock.quorum-max-ttl", ms)
 
     follows(trial.driver(quorum), quorum, set_limit)
+
+
+@scenario(reach=Reach.PACKAGES)
+def only_several_permits_need_a_new_module(trial):
+    """`make test-clients-released` runs this on a module without `PERMITS`."""
+    server = trial.server()
+    driver = trial.driver(server)
+    assert hold(driver, "k", limit=2, permits=1).release()
+    request = driver.acquire("k", limit=2, permits=2)
+    if "PERMITS" in str(server.call("COMMAND", "DOCS", "LOCK.ACQUIRE")):
+        assert request.token()
+    else:
+        assert_cause(request, "upgrade")

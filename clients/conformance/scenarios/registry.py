@@ -36,8 +36,8 @@ class Scenario:
     load: Load = Load.LIGHT
     # Runs once, with drivers of all selected packages.
     together: bool = False
-    # Needs a module that sends grants in messages and notices dead waiters.
-    new_module: bool = False
+    # The first release whose module can pass it.
+    since: tuple[int, ...] = ()
 
     @property
     def name(self):
