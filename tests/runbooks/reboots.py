@@ -97,6 +97,22 @@ def reboot_and_the_first_is_promoted(shard, systemd):
             server.start_again()
 
 
+def reboot_during_the_promotion(shard, systemd):
+    """The old primary is back before the application's Sentinel names the new one.
+
+    Its new writes are lost then, also without the hook. Only those from before the stop count.
+    """
+    stopped = stop_hosts(shard, systemd)
+    systemd.last_counted_write = time.monotonic()
+    first = next(server for server in stopped if server is not shard.servers[0])
+    first.start_again()
+    await_promotion(first)
+    for server in stopped:
+        if server is not first:
+            server.start_again()
+    await_announcement(shard, first)
+
+
 def reboot_with_the_sentinels(shard, systemd):
     """The primary's host is back last, and the Sentinels prefer the replica that stopped first."""
     primary = shard.servers[0]

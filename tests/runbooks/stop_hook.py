@@ -355,6 +355,7 @@ LONG_OUTAGE = [
         for layout in (Sentinel, SentinelWithSnapshots, Cluster)
     ),
     *((reboots.reboot_with_the_sentinels, layout) for layout in (Sentinel, SentinelWithSnapshots)),
+    (reboots.reboot_during_the_promotion, SentinelWithSnapshots),
     (reboots.reboot_with_old_hooks_on_the_primary, Sentinel),
 ]
 # Long outages in which a replica can leave before writes are paused. That costs the writes until
@@ -397,7 +398,7 @@ def measure(options, case, has_hook, journal):
         systemd = Systemd(options.program, options.old, shard, has_hook)
         try:
             event(shard, systemd)
-            return application.cost()
+            return application.cost(systemd.last_counted_write)
         finally:
             application.is_over.set()
             journal += systemd.journal

@@ -1,6 +1,7 @@
 """Stops servers as systemd does, and records what that costs a client."""
 
 import contextlib
+import math
 import os
 import signal
 import subprocess
@@ -75,7 +76,7 @@ class Application:
                 if self.send("LOCK.ACQUIRE", HELD, "bob", 100):
                     assert time.monotonic() > self.safe_until, "two holders"
 
-    def cost(self):
+    def cost(self, last_counted_write):
         """Waits until writes work again. The rest of a quiet time counts as a pause."""
         wanted = len(self.writes) + 20
         wait_until("writes work", lambda: len(self.writes) >= wanted or self.worker.done())
@@ -86,10 +87,11 @@ class Application:
         quiet_s = int(primary.info("lock")["lock_quiet_ms"]) / 1000
         ends = [*self.grants[1:], time.monotonic() + quiet_s]
         pause_s = max(end - start for start, end in zip(self.grants, ends, strict=True))
+        counted = {write for write in self.writes if float(write) <= last_counted_write}
         return Cost(
             pause_s,
             lost_lock=primary.lock(HELD)["token"] != self.token,
-            lost_writes=len(self.writes.difference(primary.call("SMEMBERS", WRITES))),
+            lost_writes=len(counted.difference(primary.call("SMEMBERS", WRITES))),
         )
 
 
@@ -104,6 +106,7 @@ class Systemd:
         self.hooked = shard.servers if has_hook else []
         self.with_old_hook = []
         self.journal = []
+        self.last_counted_write = math.inf
         self.hooks, self.exits = [], {0, 1}
 
     def run_hook(self, server):
