@@ -7,7 +7,8 @@ name: shop
 services:
   redis:
     image: redis-with-lock
-    command: redis-server --save 60 1 --loadmodule /usr/lib/redis/modules/libredis_lock.so max-ttl 60000
+    command: redis-server --save 60 1
+      --loadmodule /usr/lib/redis/modules/libredis_lock.so max-ttl 60000
     ports: ["127.0.0.1:6379:6379"]
     volumes: ["data:/data"]
 

@@ -1,4 +1,4 @@
-# Alerts on the figures that redis-lock.lua exports. "When" and "why" are in docs/operate/operations.md.
+# Alerts on the figures that redis-lock.lua exports. "When" and "why" are in docs/operate/monitoring.md.
 groups:
   - name: redis-lock
     rules:

@@ -1,5 +1,6 @@
 """The stop hook under Debian's hardened unit, with the documented rights of a maintainer."""
 
+import re
 import shlex
 
 import jobs
@@ -16,7 +17,7 @@ def enable(everybody):
     """The unit has an ExecStop of its own that shuts the server down, as some Puppet units do."""
     line = " ".join(["user maintainer on >PASSWORD", *documented_rules("maintainer")])
     login = f"export REDIS_LOCK_USER=maintainer REDIS_LOCK_AUTH={shlex.quote(JOB_PASSWORD)}\n"
-    as_maintainer = guide.block("setup.md", "--preserve-env")
+    as_maintainer = guide.block("setup.md", "env -u")
     for reader in everybody:
         assert reader.host.unit(UNIT, "ExecStop") == "", "the package has enabled the hook"
         reader.create_user(line)
@@ -40,6 +41,7 @@ def enable(everybody):
         assert "Nothing to change" in reader.type(login + as_maintainer)
         assert reader.host.shell("find /etc/redis-lock* -type f -readable") == ""
         assert "AUTH" not in reader.host.shell(f"systemctl show {UNIT}")
+        assert "ENV=" not in reader.host.shell("sudo journalctl -t sudo"), "sudo logs a variable"
 
 
 def restart_and_reboot(everybody):
@@ -65,6 +67,9 @@ def restart_and_reboot(everybody):
         before = reader.info("run_id")
         reader.follow("upgrade.md", "redis-lock doctor")
         assert reader.info("run_id") != before
+        (step,) = re.findall("^Go on to the next host.*", guide.text("upgrade.md"), re.M)
+        for field, value in re.findall(r"`(\w+):(\w+)`", step):
+            reader.wait_for(field, value)
         assert reader.info("master_link_status") == "up"
         check()
 

@@ -8,13 +8,14 @@ OPTIONS = "-n -E 0 --at-least 30s "
 
 
 def prepare(reader, urls, has_sentinels):
-    script = guide.block("jobs.md", "REDIS_LOCK_USER=").replace("redis://10.0.0.2:6379", urls)
+    lines = guide.block("jobs.md", "REDIS_LOCK_USER=").replace("redis://10.0.0.2:6379", urls)
     if has_sentinels:
         # They have no password.
-        script += guide.block("jobs.md", "REDIS_LOCK_SENTINEL=").splitlines(keepends=True)[0]
+        lines += guide.block("jobs.md", "REDIS_LOCK_SENTINEL=").splitlines(keepends=True)[0]
     if reader.has_tls:
-        script += guide.block("jobs.md", "CACERT=")
-    reader.host.shell(script, f"{JOB_PASSWORD}\n")
+        lines += guide.block("jobs.md", "CACERT=").replace("/home/jobs", "/home/admin")
+    reader.host.shell(guide.block("jobs.md", "install -m"))
+    reader.host.shell("cat >>redis-lock.env", guide.with_password(lines, JOB_PASSWORD))
 
 
 def write_report(host, rest=""):

@@ -77,12 +77,7 @@ def finish_set_up(everybody):
 def switch_file_on(reader):
     page = "append-only.md"
     run_id = re.search(r"run_id:(\w+)", reader.follow(page, "INFO server"))[1]
-    check = guide.block(page, "--before-aof").replace("RUN_ID", run_id)
-    if reader.has_tls:
-        check = check.replace(
-            "_AUTH", "_AUTH,REDIS_LOCK_CACERT,REDIS_LOCK_CERT,REDIS_LOCK_CERT_KEY"
-        )
-    reader.type(check)
+    reader.type(guide.block(page, "--before-aof").replace("RUN_ID", run_id))
     reader.follow(page, "CONFIG SET")
     for field, value in re.findall(r"`(aof_\w+):(\w+)`", guide.text(page)):
         reader.wait_for(field, value)
@@ -159,7 +154,7 @@ def refusals_under_systemd(reader):
     reader.host.shell(f"sudo chmod o+x /etc/redis; sudo chmod o+r {CONFIGURATION}")
     if not reader.has_tls:
         assert "max-ttl 60000" in reader.host.shell("redis-lock setup")
-        assert "as root" in reader.fails("redis-lock setup --yes", status=71)
+        assert "as root" in reader.host.shell("redis-lock setup --yes 2>&1 || test $? = 71")
     reader.host.shell(f"sudo chmod o= /etc/redis {CONFIGURATION}")
 
 

@@ -27,18 +27,23 @@ class Reader:
         self.certificates = certificates
         # With TLS, the certificate has only names.
         self.name = host.name if self.has_tls else host.address
-        self.login = guide.block("operations.md", "read -rs REDISCLI_AUTH")
+        self.login = guide.block("setup.md", "read -rs REDISCLI_AUTH")
         if self.has_tls:
-            self.login += guide.block("operations.md", "rediss://")
+            self.login += "shopt -s expand_aliases\n" + guide.block("setup.md", "rediss://")
             for file in ("ca.crt", "client.crt", "client.key"):
                 host.write(f"tls/{file}", (certificates / file).read_bytes(), 0o600)
+            host.shell("sudo cp -r tls /root")
 
     def url(self, port):
         return f"{'rediss' if self.has_tls else 'redis'}://{self.name}:{port}"
 
+    def as_root(self, script):
+        """`sudo -i` is for a terminal: given a script, it would expand the variables in it."""
+        return f"sudo -H bash -lec {shlex.quote(self.login + script)}"
+
     def type(self, script, typed=""):
         """Runs a script in a shell that was prepared as the manual says."""
-        return self.host.shell(self.login + script, f"{PASSWORD}\n{typed}\n")
+        return self.host.shell(self.as_root(script), f"{PASSWORD}\n{typed}\n")
 
     def follow(self, page, *words, typed=""):
         return self.type(guide.block(page, *words), typed)
@@ -91,21 +96,13 @@ class Reader:
         return self.host.shell("redis-lock --version").split()[-1]
 
     def upgrade_under_sentinel(self, everybody):
-        """Runs the script of the page on upgrades, in which `restart` stands for ssh."""
+        """Runs the script of the page on upgrades, with a stand-in for ssh."""
         servers = {f"{reader.name}:6379": reader for reader in everybody}
         (old,) = (name for name, reader in servers.items() if reader.info("role") == "master")
-        blocks = runbook.blocks()
-        steps = ["Before you start", "1. Restart the replicas", "Wait for Sentinel"]
-        steps += ["Under Sentinel", "4. Restart the old primary"]
-        script = "".join(blocks[step] for step in steps)
-        definitions = f"""old={old} replicas=({shlex.join(servers.keys() - {old})}) name=main
-sentinels=({" ".join(f"{reader.name}:26379" for reader in everybody)})
-restart() {{ echo "{runbook.CALL} $1"; read -r; }}
-"""
-        if self.has_tls:
-            script = script.replace("redis://", "rediss://")
+        sentinels = [f"{reader.name}:26379" for reader in everybody]
+        script = runbook.shard_command([old, *servers.keys() - {old}], sentinels, is_plain=False)
         with subprocess.Popen(
-            self.host.command(self.login + definitions + script),
+            self.host.command(self.as_root(runbook.stand_in("ssh") + script)),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,

@@ -87,7 +87,7 @@ def file_with(text, mode=0o644):
 
 
 def build_addon(checkout, base):
-    line = guide.block(PAGE, "--target addon")
+    line = guide.block(PAGE, "--target addon").replace("\\\n", "")
     checkout.build(re.sub(r"BASE=\S+", f"BASE={base}", line))
 
 
@@ -248,9 +248,9 @@ def released_volume(product, checkout):
 def existing_service(product, checkout):
     """Follows the page for a service whose settings are all on its command line."""
     base, file = bases.USERS_IMAGES[product], checkout.docker / "addon.yaml"
-    command = re.search("command: (.*)", guide.block(PAGE, "image: redis-with-lock"))[1]
-    assert f"command: {command}\n" in file.read_text()
-    command = command.replace("redis-server", f"{product}-server")
+    lines = guide.block(PAGE, "image: redis-with-lock").partition("command: ")[2]
+    assert f"command: {lines}" in file.read_text()
+    command = " ".join(lines.split()).replace("redis-server", f"{product}-server")
     Compose(file, image=base, command=command.partition(" --loadmodule")[0]).up()
     client = connect()
     client.call("SET data 1")

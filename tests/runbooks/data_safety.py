@@ -107,26 +107,21 @@ def rewrite_file(shell):
 
 
 def give_rights(shell):
-    shell.follow("operations.md", "ACL SETUSER default")
+    shell.follow("operations.md", "repair default-user")
 
 
 def switch_file_off(shell):
-    shell.follow("operations.md", "CONFIG SET appendonly no")
+    shell.follow("operations.md", "repair append-only-off")
 
 
 def move_to_own_folder(shell, name):
-    shell.follow("operations.md", "appenddirname", replace=("orders", name))
+    shell.follow("operations.md", "repair own-files", replace=("orders", name))
 
 
 def separate(*shells):
     """Applies the remedy for a shared folder, while applications write between its steps."""
     for shell in shells:
         switch_file_off(shell)
-    for shell in shells:
-        wait_until(
-            "the snapshot is written",
-            lambda shell=shell: shell.server.info("persistence")["rdb_bgsave_in_progress"] == "0",
-        )
     for number, shell in enumerate(shells):
         data = write(shell)
         move_to_own_folder(shell, str(number))
@@ -275,7 +270,7 @@ def default_user_that_is_on(options, flavour):
             write(shell)
             assert "SETUSER" not in doctor(shell, 1)
             before = shell.server.call("ACL", "LIST"), shell.config.read_text()
-            assert shell.run(guide.block("operations.md", "ACL SETUSER default"))[0] != 0
+            assert shell.run(guide.block("operations.md", "repair default-user"))[0] != 0
             assert (shell.server.call("ACL", "LIST"), shell.config.read_text()) == before
             if keeps_file:
                 shell.server.call("ACL", "SETUSER", "default", "off")
@@ -305,10 +300,12 @@ def repair_shared_folder(options, flavour):
         second.service("start")
 
         # The reader stops another server's service.
+        switch_file_off(first)
         before = first.config.read_text()
-        block = guide.block("operations.md", "appenddirname")
-        status, _ = first.run("systemctl() { :; }\n" + block)
+        block = guide.block("operations.md", "repair own-files")
+        status, output = first.run("systemctl() { :; }\n" + block)
         assert (status, first.config.read_text()) == (1, before)
+        assert "still runs" in output, output
 
         separate(first, second)
         for shell in (first, second):

@@ -36,7 +36,6 @@ def section(page, heading):
 
 # The stop hook needs systemd, so tests/host runs that step.
 PAGES = guide.text("setup.md").replace(section("setup.md", "Enable the stop hook"), "")
-PAGES += section("operations.md", "Prepare a shell")
 BLOCKS = re.findall(r"^```(?:bash|sh|conf)\n(.*?)^```", PAGES, re.M | re.S)
 BLOCKS += re.findall(r"^```bash\n(.*?)^```", guide.text("jobs.md"), re.M | re.S)
 
@@ -146,7 +145,8 @@ class TlsReader(Reader):
 
     def prologue(self):
         tls = self.block("rediss://").replace("6379", str(self.port))
-        return SUDO + "hostname() { echo localhost; }\n" + self.logins() + tls
+        interactive = "shopt -s expand_aliases\nhostname() { echo localhost; }\n"
+        return SUDO + interactive + self.logins() + tls
 
 
 @contextlib.contextmanager
@@ -279,6 +279,14 @@ def await_doctor(options, deployment, is_expected):
         raise
 
 
+def write_login(reader, lines):
+    """Creates the job's file as the page says, and fills it in."""
+    reader.shell(reader.block("install -m"))
+    file = reader.deployment.home / "redis-lock.env"
+    file.write_text(lines)
+    assert file.stat().st_mode & 0o077 == 0
+
+
 def run_job(reader, deployment):
     """The job has a Redis of its own, with another password."""
     if isinstance(deployment, Monitored):
@@ -288,17 +296,15 @@ def run_job(reader, deployment):
     else:
         entries = list(filter(is_primary, deployment.servers))
     urls = ",".join(f"redis://{entry}" for entry in entries)
-    block = reader.block("REDIS_LOCK_USER=").replace("redis://10.0.0.2:6379", urls)
+    lines = reader.block("REDIS_LOCK_USER=").replace("redis://10.0.0.2:6379", urls)
+    lines = guide.with_password(lines, JOB_PASSWORD)
     if isinstance(deployment, Monitored):
-        block += reader.block("REDIS_LOCK_SENTINEL=main")
-    reader.shell(block, f"{JOB_PASSWORD}\n{PASSWORD}\n")
-    file = deployment.home / "redis-lock.env"
-    assert file.stat().st_mode & 0o077 == 0
-    if isinstance(deployment, Monitored):
+        lines += guide.with_password(reader.block("REDIS_LOCK_SENTINEL=main"), PASSWORD)
+        lines += "REDIS_LOCK_SENTINEL_USER=jobs\n"
         for sentinel in entries:
             rules = documented_rules("job", on="Sentinel")
             sentinel.call("ACL", "SETUSER", "jobs", "on", f">{PASSWORD}", *rules)
-        file.write_text(file.read_text() + "REDIS_LOCK_SENTINEL_USER=jobs\n")
+    write_login(reader, lines)
 
     report = deployment.home / "report"
     report.write_text('#!/bin/sh\nredis-cli -u "$REDIS_URL" SET token "$LOCK_TOKEN"\n')
@@ -438,7 +444,8 @@ def install_with_tls(options, flavour):
 
         login = reader.block("REDIS_LOCK_USER=")
         login = login.replace("redis://10.0.0.2:6379", f"rediss://localhost:{port}")
-        reader.shell(login + reader.block("CACERT=$HOME"), f"{JOB_PASSWORD}\n")
+        login += reader.block("CACERT=/home").replace("/home/jobs", str(deployment.home))
+        write_login(reader, guide.with_password(login, JOB_PASSWORD))
         report = deployment.home / "report"
         report.write_text('#!/bin/sh\nprintf %s "$LOCK_TOKEN"\n')
         report.chmod(0o755)

@@ -6,7 +6,7 @@ import subprocess
 
 from support import SUDO
 
-from testkit import MODULE, TIMEOUT_S, guide, wait_until
+from testkit import MODULE, TIMEOUT_S, guide, runbook, wait_until
 
 SERVICE = "systemctl:"
 MODULES = "/usr/lib/redis/modules"
@@ -30,6 +30,7 @@ class HostShell:
         text = re.sub("redis-lock (setup|remove)", rf"\g<0> {self.config}{user}", text)
         text = text.replace("/etc/redis/redis.conf", str(self.config))
         text = text.replace(MODULES, str(self.server.home))
+        text = text.replace(runbook.INSTALLED, str(runbook.SCRIPTS))
         variables = {
             "PATH": f"{self.program.parent}:{os.environ['PATH']}",
             "REDIS_LOCK_URL": f"redis://{self.server}",
@@ -42,6 +43,7 @@ class HostShell:
         functions = f"""{SUDO}
 redis-cli() {{ command {client} "$@"; }}
 systemctl() {{ echo "{SERVICE} $1"; read -r; }}
+export -f systemctl
 """
         with subprocess.Popen(
             ["timeout", "120", "bash", "-c", functions + text],
@@ -67,7 +69,9 @@ systemctl() {{ echo "{SERVICE} $1"; read -r; }}
             self.server.start_again()
 
     def follow(self, page, *words, replace=("", "")):
-        status, output = self.run(guide.block(page, *words).replace(*replace))
+        block = guide.block(page, *words)
+        runbook.followed.add(block)
+        status, output = self.run(block.replace(*replace))
         assert status == 0, output
         return output
 

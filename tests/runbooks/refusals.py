@@ -4,7 +4,7 @@ import contextlib
 
 from support import deployed, is_primary, redis_lock
 
-from testkit import runbook, wait_until
+from testkit import wait_until
 from testkit.deployments import Monitored, Replicated
 
 
@@ -89,7 +89,8 @@ def hanging_sentinel(options, flavour):
     """No check is allowed to find the missing right, so the failover has to be cancelled."""
     with deployed(Monitored, flavour, is_secured=True) as deployment:
         old, *replicas = deployment.servers
-        is_coordinated = "Sentinel of Valkey 9" in runbook.manual_steps(deployment)
+        version = deployment.sentinels[0].info("server").get("valkey_version", "0")
+        is_coordinated = int(version.split(".")[0]) >= 9
         # Only a coordinated failover is left to a maintainer who may not pause.
         for rules in ["-acl|dryrun", *["-client|pause"] * is_coordinated]:
             set_rules(deployment, "maintainer", rules)

@@ -1,4 +1,4 @@
-"""Executes docs/operate/cluster.md beside held locks, and leaves slots open for the doctor and failover."""
+"""Follows docs/operate/cluster.md beside held locks, and tries the commands on open slots."""
 
 import contextlib
 import json
@@ -16,7 +16,8 @@ from testkit import ReplyError, runbook, wait_until
 from testkit.cluster import node_id
 from testkit.deployments import PASSWORD, Sharded
 
-# That of the hash tag {k}. A reshard begins with a primary's lowest slot.
+# That of the hash tag {k}, and of the page's example.
+# A reshard begins with a primary's lowest slot.
 SLOT = 7629
 
 ADMIN_PASSWORD = 'it\'s "a" \\pass $word é'
@@ -82,14 +83,10 @@ def fail_over_with_open_slot(options, cluster, primary, replica):
 
 
 def change_a_cluster(options, flavour):
-    executed = {"Functions for a cluster"}
-
-    def follow(heading, **variables):
-        prologue = [f"export REDIS_LOCK_USER=admin REDIS_LOCK_AUTH={shlex.quote(ADMIN_PASSWORD)}"]
-        prologue += [f"{name}={value}" for name, value in variables.items()]
-        steps = ["Functions for a cluster", heading]
-        runbook.run(cluster, steps, options.program, "\n".join(prologue))
-        executed.add(heading)
+    def follow(change, *nodes, count=None):
+        text = runbook.command("cluster.md", change, nodes).replace(" 1000\n", f" {count}\n")
+        login = f"export REDIS_LOCK_USER=admin REDIS_LOCK_AUTH={shlex.quote(ADMIN_PASSWORD)}\n"
+        runbook.run(cluster, login + text, options.program)
 
     has_databases = flavour.startswith("valkey") and not flavour.startswith("valkey-8")
     lines = ("cluster-databases 2",) * has_databases
@@ -108,9 +105,9 @@ def change_a_cluster(options, flavour):
                 node.call("LOCK.QUIET", "END")
         second, replica = added
 
-        follow("Add a shard", source=first, target=second, replicas=f"({replica})")
+        follow("add-shard", first, second, replica)
         assert second.call("CONFIG", "GET", "min-replicas-to-write")[1] == b"1"
-        follow("Reshard", source=first, target=second, count=2)
+        follow("reshard", first, second, count=2)
         load.check(second)
 
         assert call_in(second, int(has_databases), "SET {k}elsewhere 1") == b"OK"
@@ -119,11 +116,11 @@ def change_a_cluster(options, flavour):
         (replica,) = set(added) - {second}
         for key in list(load.held)[:20]:
             assert load.client.execute_command("LOCK.ACQUIRE", key, "another", 1000) is None, key
-        follow("Finish an interrupted move", source=second, target=first, slot=SLOT)
+        follow("finish-move", second, first)
         load.check(first)
 
-        follow("Reshard", source=second, target=first, count=1)
-        follow("Remove a shard", source=second, target=first, replicas=f"({replica})")
+        follow("reshard", second, first, count=1)
+        follow("remove-shard", first, second, replica)
         for node in added:
             node.stop()
         await_approval(options, cluster)
@@ -132,7 +129,6 @@ def change_a_cluster(options, flavour):
         assert call_in(first, int(has_databases), "GET {k}elsewhere") == b"1"
         assert first.call("MGET", *ODD_KEYS) == [b"odd"] * len(ODD_KEYS)
         load.finish(first)
-    return executed
 
 
 def follow_advice(cluster, advice):

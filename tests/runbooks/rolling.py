@@ -1,4 +1,4 @@
-"""Executes the runbook for a quorum, with a busy lock, and locks taken during each restart."""
+"""Runs the script that restarts a quorum, with a busy lock, and locks taken during each restart."""
 
 import contextlib
 from functools import partial
@@ -8,17 +8,16 @@ from support import redis_lock
 
 from testkit import runbook
 
-# The runbook sleeps for twice this after each restart.
+# The script sleeps for twice this after each restart.
 TTL_S = 4
 MAX_TTL = f"lock.quorum-max-ttl {TTL_S * 1000}"
 HOLDERS = 10
-HEADING = "Restart by script"
 # The releases whose nodes do not count their waiters.
 WITHOUT_WAITERS = ("0.1.0", "0.1.1", "0.1.2", "0.1.3")
 
 
 class Restarts:
-    """The function `restart` of the page, which checks that the page has waited long enough."""
+    """The page's command to restart a node, which checks that the script has waited long enough."""
 
     def __init__(self, options, quorum, load):
         self.options = options
@@ -57,12 +56,13 @@ class Restarts:
 
 
 def restart_nodes(options, quorum, releases):
-    """Installs one release after the other. Returns the headings of the blocks that it ran."""
+    """Installs one release after the other."""
     with contextlib.closing(Load(connect(quorum, None), HOLDERS, TTL_S)) as load:
         restarts = Restarts(options, quorum, load)
         for release in releases:
             restart = partial(restarts.restart, release=release)
-            runbook.run(quorum, [HEADING], options.program, restart=restart)
+            text = runbook.command("quorum-operations.md", "restart-quorum", quorum.servers)
+            runbook.run(quorum, text, options.program, ssh=restart)
             # A module that does not count a quorum's waiters must not pass for one that has none.
             counts_waiters = release.name not in WITHOUT_WAITERS
             assert ("waiters ?" not in restarts.run("top", "--once")) == counts_waiters
@@ -70,4 +70,3 @@ def restart_nodes(options, quorum, releases):
                 assert ("lock_node_waiters" in node.info("lock")) == counts_waiters
         restarts.check_recovery()
         load.finish(quorum.servers[0])
-    return [HEADING]

@@ -1,4 +1,4 @@
-"""Follows the runbooks, the page on setting up, and the doctor's advice on real deployments.
+"""Follows the operator's pages and the doctor's advice on real deployments.
 
 `make test-runbooks` builds what this needs, and puts tools/ and the package on the module path.
 """
@@ -19,6 +19,7 @@ import first_installation
 import loading
 import refusals
 import resharding
+import script_guards
 import set_up
 import upgrade
 
@@ -42,6 +43,8 @@ def cases():
         (resharding.change_a_cluster, redis),
         (resharding.change_a_cluster, valkey),
         (upgrade.slow_files, oldest),
+        (script_guards.refused_proof, redis),
+        (script_guards.missing_write, redis),
         (refusals.sentinel_logins, valkey),
         (first_installation.install, redis, Monitored),
         (first_installation.install, redis, Sharded),
@@ -93,6 +96,9 @@ def cases():
         (data_safety.repair_renamed_command, valkey),
         (data_safety.hidden_set_commands, redis),
         (data_safety.other_refusals, redis),
+        (script_guards.command_lines, redis),
+        (script_guards.unfit_shard, valkey),
+        (script_guards.repairs_out_of_order, oldest),
         (loading.load_while_running, oldest),
         (loading.load_while_running, valkey),
         (loading.remove, oldest),
@@ -107,11 +113,11 @@ def describe(case):
 
 
 def run_case(options, case):
-    """Returns the headings of the blocks that it ran, or None if it failed."""
+    """Returns the blocks that it ran, or None if it failed."""
     test, *arguments = case
     started, executed = time.monotonic(), None
     try:
-        executed = test(options, *arguments) or []
+        executed = {*(test(options, *arguments) or []), *runbook.followed}
     except Exception:
         traceback.print_exc(file=sys.stdout)
     verdict = "FAILED" if executed is None else "ok"
@@ -139,8 +145,8 @@ def main():
     if not results or None in results:
         sys.exit("a case failed" if results else "no case matches")
     numbers = range(len(first_installation.BLOCKS))
-    headings = {*runbook.blocks(), *(f"setup: {number}" for number in numbers)}
-    skipped = headings.difference(["Before you start"], *results)
+    blocks = {*runbook.blocks(), *(f"setup: {number}" for number in numbers)}
+    skipped = blocks.difference(*results)
     if skipped and not options.on and not options.k:
         sys.exit(f"no case executes these blocks: {', '.join(skipped)}")
 

@@ -170,7 +170,7 @@ class OnSocket(Installed):
 def logins(options, flavour):
     users = ("user default off", "user admin on >secret ~* &* +@all")
     with stock(flavour, *users, kind=WithAdmin) as server:
-        assert "--preserve-env" in configure(options, server, "setup", status=77)
+        assert "REDIS_LOCK_AUTH" in configure(options, server, "setup", status=77)
         configure(options, server, "setup", "--user", "admin")
         server.call("CONFIG", "REWRITE")
         configure(options, server, "setup", "--user", "admin", status=77)

@@ -1,7 +1,6 @@
-"""Executes docs/operate/runbooks.md and its variants under load: an upgrade, two restarts, a rollback."""
+"""Follows docs/operate/upgrade.md under load: an upgrade, a restart and a rollback."""
 
 import contextlib
-import time
 from functools import partial
 
 import rolling
@@ -9,7 +8,7 @@ from load import Load, connect
 from support import deployed, is_plain, redis_lock
 
 from testkit import MODULE, Proxy, runbook, wait_until
-from testkit.deployments import DURABLE, Installed, Quorum, Replicated, Sharded
+from testkit.deployments import DURABLE, Installed, Quorum, Replicated
 
 # No quiet time ends by itself within a test, and a busy machine does not look like a failure.
 PATIENT = {"max_ttl_ms": 600000, "timeout_s": 30}
@@ -19,51 +18,35 @@ WITHOUT_PROOFS = "0.1.1"
 LAST = "0.1.5"
 
 
-def rounds(deployment, before):
-    """Yields the release to install, the page's steps, and how many proofs that takes."""
-    present = MODULE.parent
-    first = ["1. Restart the replicas", *runbook.waiting_steps(deployment)]
-    last = ["3. Move the clients"] if is_plain(deployment) else []
-    last.append("4. Restart the old primary")
-    manual = runbook.manual_steps(deployment)
-    by_program = [*first, runbook.program_step(deployment), *last], 1
-    without_proof = [*first, *manual, "Without a proof", *last], 0
-    between_releases = without_proof if before.name == WITHOUT_PROOFS else by_program
-    yield present, *between_releases
-    yield present, *by_program
-    yield present, [*first, *manual, "Carry the proof", *last], 1
-    if isinstance(deployment, Sharded) and "valkey" not in deployment.flavour:
-        # The first primary is replaced again. No command shows when Redis would vote for that.
-        time.sleep(2 * deployment.timeout_s)
-    yield before, *between_releases
+def rounds(before):
+    """The release to install, and whether its failover has a proof."""
+    has_proofs = before.name != WITHOUT_PROOFS
+    return [(MODULE.parent, has_proofs), (MODULE.parent, True), (before, has_proofs)]
 
 
 def maintain(deployment, options, before):
-    """Returns the headings of the blocks that it ran."""
-    executed, expected_proofs = set(), 0
+    expected_proofs = 0
     with contextlib.ExitStack() as stack:
         proxy = Proxy(deployment.primary())
         stack.callback(proxy.stop)
         load = Load(connect(deployment, proxy))
         stack.callback(load.close)
-        for release, steps, proofs in rounds(deployment, before):
+        for release, has_proof in rounds(before):
             runbook.run(
                 deployment,
-                steps,
+                runbook.restart_shard(deployment, *["--without-proof"] * (not has_proof)),
                 options.program,
-                restart=partial(Installed.restart, release=release),
-                move_clients=partial(setattr, proxy, "server"),
+                ssh=partial(Installed.restart, release=release),
+                update_dns=partial(setattr, proxy, "server"),
             )
-            executed.update(steps)
             load.check(deployment.primary())
             for server in deployment.servers:
                 version = server.info("lock").get("lock_version", WITHOUT_PROOFS)
                 assert (version == before.name) == (release == before), version
-            expected_proofs += proofs
+            expected_proofs += has_proof
             logs = "".join(server.log() for server in deployment.servers)
             assert logs.count("accepted the old primary's proof") == expected_proofs
         load.finish(deployment.primary())
-    return executed
 
 
 def examine_mixed_releases(deployment, options):
@@ -120,9 +103,8 @@ def slow_files(options, flavour):
         primary.call("SET", "data", "kept")
         wait_until("the replica has the key", lambda: replica.call("DBSIZE"))
         begin_file(replica)
-        steps = ["1. Restart the replicas", runbook.program_step(deployment)]
-        steps += ["3. Move the clients", "4. Restart the old primary"]
-        runbook.run(deployment, steps, options.program, restart=restart, move_clients=move_clients)
+        text = runbook.restart_shard(deployment)
+        runbook.run(deployment, text, options.program, ssh=restart, update_dns=move_clients)
         check_files()
         assert all(server.call("GET", "data") == b"kept" for server in deployment.servers)
 

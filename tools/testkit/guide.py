@@ -20,6 +20,11 @@ def block(page: str, *words: str, language: str = r"\w+") -> str:
     return found
 
 
+def with_password(lines: str, password: str) -> str:
+    """Fills a password into lines of a job's environment file, by the rule in jobs.md."""
+    return lines.replace("PASSWORD", re.sub(r'["\\$`]', r"\\\g<0>", password))
+
+
 def make_tls_files(folder: Path, *hosts: str) -> None:
     """Creates the files that the manual names. The certificate has no address, only names."""
     make_certificates(folder, ",".join(f"DNS:{host}" for host in hosts))

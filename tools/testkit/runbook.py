@@ -1,81 +1,81 @@
-"""Runs the manual's blocks for upgrades and failovers, by their headings, against a deployment."""
+"""Runs the manual's command lines for the scripts in packaging/scripts against a deployment."""
 
 import os
 import re
 import subprocess
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from . import guide
 from .deployments import Deployment, Monitored, Replicated, Sharded
+from .paths import ROOT
+from .waits import wait_until
 
-# A function that the reader supplies prints this, its name and its arguments, and awaits a line.
+INSTALLED = "/usr/share/redis-lock/scripts"
+SCRIPTS = ROOT / "packaging/scripts"
+PAGES = ["upgrade.md", "cluster.md", "quorum-operations.md", "operations.md"]
+
+# A command that the reader supplies prints this, its name and the server, and awaits a line.
 CALL = "supplied:"
+EXAMPLE = re.compile(r"10\.0\.\d\.\d:6379(?: 10\.0\.\d\.\d:6379)*")
 
-PAGES = ["runbooks.md", "cluster.md", "compatibility.md", "quorum-operations.md"]
-
-
-def blocks() -> dict[str, str]:
-    text = "".join(guide.text(page) for page in PAGES)
-    found = [
-        (section.partition("\n")[0], "".join(code))
-        for section in re.split(r"^#+ ", text, flags=re.M)
-        if (code := re.findall(r"^```bash\n(.*?)^```", section, re.M | re.S))
-    ]
-    by_heading = dict(found)
-    assert len(by_heading) == len(found), "two blocks have one heading, so one would never run"
-    return by_heading
+# The blocks that this process has followed.
+followed: set[str] = set()
 
 
-def waiting_steps(deployment: Replicated) -> list[str]:
-    if isinstance(deployment, Monitored):
-        return ["Wait for Sentinel"]
-    return ["Wait for the cluster"] if isinstance(deployment, Sharded) else []
+def blocks() -> set[str]:
+    """All blocks that call a script."""
+    text = "".join(map(guide.text, PAGES))
+    found = re.findall(r"^```bash\n(.*?)^```", text, re.M | re.S)
+    return {block for block in found if INSTALLED in block}
 
 
-def program_step(deployment: Replicated) -> str:
-    return "Under Sentinel" if isinstance(deployment, Monitored) else "Plain replicas or a cluster"
+def command(page: str, word: str, servers: Iterable[object]) -> str:
+    """The page's block with this word, for these servers in place of the example's."""
+    block = guide.block(page, INSTALLED, word)
+    followed.add(block)
+    names = iter([" ".join(map(str, servers))])
+    return EXAMPLE.sub(lambda _: next(names, ""), block)
 
 
-def manual_steps(deployment: Replicated) -> list[str]:
-    if isinstance(deployment, Monitored):
-        version = deployment.sentinels[0].info("server").get("valkey_version", "0")
-        coordinates = int(version.split(".")[0]) >= 9
-        return ["Any Sentinel", "Sentinel of Valkey 9" if coordinates else "Other Sentinels"]
-    return ["Cluster" if isinstance(deployment, Sharded) else "Plain replicas"]
+def shard_command(servers: Iterable[object], sentinels: Iterable[object], is_plain: bool) -> str:
+    """`servers` begin with the primary. The page says what becomes of the second line."""
+    first, second, third = command("upgrade.md", "restart-shard", servers).splitlines(True)
+    if addresses := ",".join(map(str, sentinels)):
+        return first + re.sub(r"10\.\S+", addresses, second) + third
+    return first + guide.block("upgrade.md", "--move-clients") * is_plain + third
 
 
-def variables(deployment: Deployment) -> str:
-    addresses = list(map(str, deployment.servers))
-    if not isinstance(deployment, Replicated):
-        return f"nodes=({' '.join(addresses)}) coordinators=({' '.join(addresses)})"
+def restart_shard(deployment: Replicated, *options: str) -> str:
     # The servers take turns: a cluster does not vote twice in a row to replace the same one.
     first = deployment.servers.index(deployment.primary())
-    old, *replicas = addresses[first:] + addresses[:first]
-    common = f"old={old} replicas=({' '.join(replicas)})"
-    if isinstance(deployment, Monitored):
-        return f"{common} sentinels=({' '.join(map(str, deployment.sentinels))}) name=main"
-    return f"{common} new={replicas[0]}"
+    servers = deployment.servers[first:] + deployment.servers[:first]
+    sentinels = deployment.sentinels if isinstance(deployment, Monitored) else []
+    is_plain = not isinstance(deployment, Monitored | Sharded)
+    return " ".join([shard_command(servers, sentinels, is_plain).rstrip(), *options])
+
+
+def stand_in(name: str) -> str:
+    """Bash that replaces the program `name`, also in the scripts."""
+    return f'{name}() {{ echo "{CALL} {name} $HOST:$PORT"; read -r; }}; export -f {name}\n'
 
 
 def run(
     deployment: Deployment,
-    headings: list[str],
+    text: str,
     program: Path,
-    prologue: str = "",
+    status: int = 0,
     **supplied: Callable[..., None],
-) -> None:
-    """`program` is redis-lock, and `supplied` are the functions that the page leaves open."""
-    page = blocks()
-    script = [variables(deployment), prologue, "trap 'echo \"failed: $BASH_COMMAND\"' ERR"]
-    script += [f'{name}() {{ echo "{CALL} {name} $*"; read -r; }}' for name in supplied]
-    script += [f'echo "# {name}"\n{page[name]}' for name in ["Before you start", *headings]]
-    text = "\n".join(script)
+) -> str:
+    """Returns the output. `program` is redis-lock, and `supplied` stand in for other programs."""
+    assert "10.0." not in text, f"an address of the example is left: {text}"
+    script = "".join(map(stand_in, supplied)) + text.replace(INSTALLED, str(SCRIPTS))
     servers = {str(server): server for server in deployment.servers}
-    output = []
+    clean = {name: value for name, value in os.environ.items() if not name.startswith("REDIS")}
+    output = ""
     with subprocess.Popen(
-        ["bash", "-c", text],
-        env={**os.environ, **deployment.login, "PATH": f"{program.parent}:{os.environ['PATH']}"},
+        ["bash", "-c", script],
+        env={**clean, **deployment.login, "PATH": f"{program.parent}:{os.environ['PATH']}"},
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
@@ -83,10 +83,41 @@ def run(
     ) as shell:
         assert shell.stdout
         for line in shell.stdout:
-            output.append(line)
+            output += line
             if line.startswith(CALL):
-                _, name, address, *rest = line.strip().split(" ", 3)
-                supplied[name](servers[address], *rest)
+                _, name, address = line.split()
+                supplied[name](servers[address])
                 print(file=shell.stdin, flush=True)
-    if shell.returncode:
-        raise RuntimeError(f"the runbook failed:\n{''.join(output[-40:])}")
+    if shell.returncode != status:
+        raise RuntimeError(f"status {shell.returncode} from:\n{text}\n{output[-4000:]}")
+    return output
+
+
+def await_supervisors(deployment: Replicated) -> None:
+    """Waits until the Sentinels or the cluster know the present roles."""
+
+    def have_caught_up() -> bool:
+        if isinstance(deployment, Monitored):
+            replies = [
+                (one.call("SENTINEL", "REPLICAS", "main"), one.call("SENTINEL", "MASTER", "main"))
+                for one in deployment.sentinels
+            ]
+            return not any(
+                re.search("s_down|disconnected|'master'", str(replicas))
+                or re.search("failover_in_progress|'slave'", str(primary))
+                for replicas, primary in replies
+            )
+        nodes = deployment.servers if isinstance(deployment, Sharded) else []
+        tables = (node.call("CLUSTER", "NODES") for node in nodes)
+        return not any(re.search(b"disconnected|[ ,]fail", table) for table in tables)
+
+    wait_until("the Sentinels or the cluster know the roles", have_caught_up)
+
+
+def fail_over(deployment: Replicated, program: Path) -> None:
+    """Runs `redis-lock failover` alone. The servers take turns, as in `restart_shard`."""
+    old, servers = deployment.primary(), deployment.servers
+    target = f"--url redis://{old} --to {servers[(servers.index(old) + 1) % len(servers)]}"
+    if isinstance(deployment, Monitored):
+        target = f"--url redis://{deployment.sentinels[0]} --sentinel main"
+    run(deployment, f"redis-lock failover {target}", program)

@@ -53,7 +53,7 @@ fn obstacle(old: &mut Server, new: &mut Server, is_cluster: bool) -> Result<Opti
     for (server, probe) in [(&mut *old, GIVE), (&mut *new, TAKE)] {
         if !server.info()?.knows_proofs() {
             return Ok(Some(Failure::failed(format!(
-                "{} is too old for proofs: follow \"Step 2 with redis-cli\" in the runbooks",
+                "{} is too old for proofs: see \"From an old release\" in the manual's upgrade.md",
                 server.node
             ))));
         }
