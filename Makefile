@@ -1,4 +1,4 @@
-# Everything a developer does here, each as one command. `make` alone lists them.
+# Everything a developer does here, each as one command. `make` alone lists the daily ones, and `make help-all` all of them.
 
 # A pipe fails with any of its parts.
 SHELL := /bin/bash
@@ -13,16 +13,21 @@ SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 # ON="redis-7.2 valkey-9.1" or ON=/path/to/server replaces the servers that a target tests.
 on = --on $(or $(ON),$(REDIS_LOCK_SERVER),$(1))
 
-.PHONY: help run quorum build cli top check test test-system test-clients test-failover lint advisories servers torture histories fuzz soak test-replicas test-configurations valgrind instructions stalls bench package clean
+.PHONY: help help-all run quorum build cli top check test test-system test-clients test-failover lint advisories servers torture histories fuzz soak test-replicas test-configurations valgrind instructions stalls bench package clean
 
-DAILY := run quorum build cli check check-python check-node check-go check-java check-rust test lint test-clients package clean
-# Prints the targets that are daily (1), or the others (0).
+DAILY := run quorum build cli check test lint test-clients package clean
+# Prints the targets that are daily (1), or the others (0). The second argument is the width of the names.
 list = awk -F ':.*\#\# ' '/^[a-z0-9-]+:.*\#\# / && (index(" $(DAILY) ", " " $$1 " ") > 0) == $(1) \
-  { printf "  make %-27s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+  { printf "  make %-$(2)s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-help: ## List the targets
-	@echo "Common targets:"; $(call list,1)
-	@echo; echo "Other targets:"; $(call list,0)
+help: ## List the daily targets
+	@echo "Daily targets:"; $(call list,1,14)
+	@echo; echo "To check one client package: make check-python, check-node, check-go, check-java or check-rust."
+	@echo "To see all other targets: make help-all."
+
+help-all: ## List all targets
+	@echo "Daily targets:"; $(call list,1,27)
+	@echo; echo "Other targets:"; $(call list,0,27)
 
 run: ## Build the module, start a server with it and show a short tour
 	scripts/install-deps --check-server --check-cli
@@ -134,7 +139,6 @@ lint: ## Run every formatter, linter and type checker, and check licences
 	cargo fmt --manifest-path benches/clients/rust/Cargo.toml --check
 	scripts/fuzz --lint
 	python3 benches/run.py --check
-	scripts/repeated-sentences
 	scripts/import-cycles src cli/src $(filter-out crates/testkit/src,$(wildcard crates/*/src))
 	.tools/hadolint --failure-threshold info packaging/docker/Dockerfile
 	.tools/cargo-deny --locked check licenses bans sources

@@ -72,7 +72,7 @@ jobs:
             ~/go/pkg/mod
             .tools
             target
-          key: ${{ matrix.stage }}-${{ steps.rust.outputs.version }}-${{ hashFiles('Cargo.lock', 'scripts/install-deps', 'clients/conformance/packages/*') }}
+          key: ${{ matrix.stage }}-${{ steps.rust.outputs.version }}-${{ hashFiles('Cargo.lock', 'scripts/install-deps', 'scripts/deps/*', 'clients/conformance/packages/*') }}
           restore-keys: ${{ matrix.stage }}-${{ steps.rust.outputs.version }}-
       - run: .ci/run ${LONG:+--long} "$STAGE"
         env:

@@ -1,0 +1,73 @@
+"""Builds the test programs, lists their tests, and runs them."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+
+from . import ROOT
+
+SUITES = ("unit", "server", "docs", "cli", "system")
+
+
+@dataclass(frozen=True)
+class Binary:
+    suite: str
+    name: str
+    path: str
+    folder: Path
+
+
+def build(suites: list[str], release: bool) -> list[Binary]:
+    """Builds the modules too, which `cargo test` would not. Always the whole workspace, because
+    another set of packages has other features and compiles the dependencies again."""
+    command = ["cargo", "build", "--locked", "--workspace", "--bins"]
+    if not release:
+        command.append("--lib")
+    # The modules of `make build`. A build with the workspace's features would overwrite them.
+    elif status := subprocess.call(["cargo", "build", "--locked", "--release"], cwd=ROOT):
+        sys.exit(status)
+    # An optimized test program takes minutes to link.
+    command += ["--tests"] if "unit" in suites else [f"--test={suite}" for suite in suites]
+    command += ["--message-format=json-render-diagnostics", *(["--release"] if release else [])]
+    done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
+    if done.returncode:
+        sys.exit(done.returncode)
+    binaries = []
+    for message in map(json.loads, done.stdout.splitlines()):
+        if message.get("executable") and message["profile"]["test"]:
+            name = message["target"]["name"]
+            suite = name if name in SUITES else "unit"
+            folder = Path(message["manifest_path"]).parent
+            binaries.append(Binary(suite, name, message["executable"], folder))
+    return sorted(binaries, key=lambda binary: (SUITES.index(binary.suite), binary.name))
+
+
+def list_tests(binary: Binary, *options: str) -> list[str]:
+    listing = subprocess.check_output([binary.path, "--list", *options], text=True)
+    return re.findall(r"^(\S+): test$", listing, re.MULTILINE)
+
+
+def prepare(scratch: Path) -> None:
+    os.environ["REDIS_LOCK_SCRATCH"] = str(scratch)
+    # Tests and examples call `redis-cli`, which may be missing or too old on a system with Valkey.
+    found = subprocess.run([ROOT / "scripts/find-redis", "cli"], capture_output=True, text=True)
+    if found.stdout.strip() == "valkey-cli" and (client := shutil.which("valkey-cli")):
+        (scratch / "redis-cli").symlink_to(client)
+        os.environ["PATH"] = f"{scratch}{os.pathsep}{os.environ['PATH']}"
+
+
+def run(command: list[str], folder: Path) -> tuple[int, list[str]]:
+    """Passes the output on. Returns the exit status, and the first two lines of each panic."""
+    lines = []
+    with subprocess.Popen(
+        command, cwd=folder, stdout=subprocess.PIPE, text=True, errors="replace"
+    ) as process:
+        for line in process.stdout or ():
+            print(line, end="", flush=True)
+            lines.append(line)
+    return process.returncode, re.findall(r"^thread .* panicked at .*\n.*", "".join(lines), re.M)

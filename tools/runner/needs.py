@@ -1,0 +1,59 @@
+"""The needs that a test can declare, and which of them a server or a mode cannot meet."""
+
+import os
+import sys
+from functools import cache
+
+from .servers import has_tls, is_at_least, program_of, refuses_module
+
+# The variable that turns each mode on, and the needs of a test that the mode cannot meet.
+MODES = {
+    "cluster": ("REDIS_LOCK_CLUSTER", {"databases", "cross_slot", "replicaof", "own_config"}),
+    "tls": ("REDIS_LOCK_TLS", {"plaintext", "own_config"}),
+    "io-threads": ("REDIS_LOCK_IO_THREADS", {"exact_memory", "own_config"}),
+    "neighbour": ("REDIS_LOCK_NEIGHBOUR", {"own_config"}),
+    "replicas": ("REDIS_LOCK_REPLICAS", set()),
+    "valgrind": ("REDIS_LOCK_VALGRIND", set()),
+}
+# The needs that depend on the version, with the first release of each product that meets them.
+FEATURES = {
+    "atomic_migration": ("redis-8.4", "valkey-9.0"),
+    # A module may block the client in a keyspace event.
+    "blocking_events": ("valkey-8.1.1",),
+    "coordinated_failover": ("valkey-9.0",),
+    "dual_channel": ("valkey-8.0",),
+    # Valkey loads modules in a way that bypasses LD_PRELOAD.
+    "fake_resolver": ("redis-7.0",),
+    "filter_client_id": ("redis-7.2", "valkey-7.2"),
+    "migrateslots": ("valkey-9.0",),
+    "preload_file": ("redis-8.10",),
+    "vector_sets": ("redis-8.0",),
+}
+NEEDS = {need for _, unmet in MODES.values() for need in unmet}
+NEEDS |= {"tls", "first_release", "no_indexer", "unsupported_server", *FEATURES}
+
+
+@cache
+def unmet_needs(server: str | None) -> set[str]:
+    """The needs that this run's modes and this server cannot meet."""
+    unmet = {need for variable, needs in MODES.values() if variable in os.environ for need in needs}
+    if "REDIS_LOCK_MODULE_FIRST" not in os.environ:
+        unmet.add("first_release")
+    if server:
+        program = program_of(server)
+        unmet |= {need for need, since in FEATURES.items() if not is_at_least(program, since)}
+        if "REDIS_LOCK_NEIGHBOUR" in os.environ and "blocking_events" not in unmet:
+            unmet.add("no_indexer")
+        if not has_tls(server):
+            unmet.add("tls")
+        if not refuses_module(program):
+            unmet.add("unsupported_server")
+    return unmet
+
+
+def needs_of(test: str) -> set[str]:
+    """Reads `file::test::needs::databases::plaintext::server`."""
+    needs = set(test.partition("::needs::")[2].split("::")[:-1])
+    if needs - NEEDS:
+        sys.exit(f"{test}: unknown need (known: {', '.join(sorted(NEEDS))})")
+    return needs
