@@ -37,15 +37,17 @@ def passages(results: Results) -> dict[Path, dict[str, str]]:
 
     server = {
         "cost": tables.cost(results),
-        "bus": tables.by_server(results, "bus", "per hand-over and other node"),
         "memory": tables.by_server(results, "memory", "bytes"),
-        "handover": tables.by_server(results, "handover", "server CPU per hand-over, µs"),
-        "expiry": tables.by_server(results, "expiry", "from expiry to the next holder, ms"),
         "others": tables.others(results),
         "quorum": tables.by_library(results, "quorum", ["rate", "cpu_us"]),
         "distant-quorum": tables.distant_quorum(results),
         "shipped-quorum": tables.shipped_quorum(results),
         "stores": tables.by_library(results, "stores", ["rate"]),
+    }
+    handover = {
+        "handover": tables.by_server(results, "handover", "server CPU per hand-over, µs"),
+        "expiry": tables.by_server(results, "expiry", "from expiry to the next holder, ms"),
+        "bus": tables.by_server(results, "bus", "per hand-over and other node"),
     }
     return {
         ROOT / "README.md": {"benchmarks": headline.lines(results, headline.ENGLISH)},
@@ -61,6 +63,7 @@ def passages(results: Results) -> dict[Path, dict[str, str]]:
             "contended-targets": signed(targets.contended(results), "contention", "killed"),
             "quorum-targets": signed(targets.distant_quorum(results), "distant-quorum"),
             "server-targets": targets.instructions(),
+            **{part: signed(text, part) for part, text in handover.items()},
             "accuracy": provenance.accuracy(results),
             "machines": provenance.machines(results, [*BY_LANGUAGE, *BY_SERVER]),
         },

@@ -10,10 +10,7 @@ from report.figures import Figure, Race, digits, figure
 WIDTH, LIBRARY_X, PANELS_X, LABEL_WIDTH = 900, 72, 244, 62
 HEADER, ROW, GROUP_GAP = 62, 16, 8
 BLUE, GREY, INK, FAINT = "#2f6fb0", "#b4bdc7", "#1f2328", "#656d76"
-LEGEND = (
-    "Bar: the median round, or for the longest wait the worst. Line: the range of the rounds. "
-    "Each language has its own scale."
-)
+LEGEND = "Bar: {bar}. Line: the range of the rounds. Each language has its own scale."
 
 
 class Panel(NamedTuple):
@@ -45,6 +42,12 @@ def highest(race: Race, metric: str) -> float:
     return max(rounds, default=0) or 1
 
 
+def legend(panels: list[Panel]) -> str:
+    if any(panel.metric == "longest_ms" for panel in panels):
+        return LEGEND.format(bar="the median round, or for the longest wait the worst")
+    return LEGEND.format(bar="the median round")
+
+
 def bars(title: str, panels: list[Panel], library_x: int = LIBRARY_X) -> str:
     """The rows are the libraries of the first panel."""
     parts = [text(10, 20, title, bold=True)]
@@ -70,7 +73,7 @@ def bars(title: str, panels: list[Panel], library_x: int = LIBRARY_X) -> str:
                 elif "failed" in race.get(library, {}):
                     parts.append(text(x, y, "failed", colour=FAINT))
         y += GROUP_GAP
-    parts.append(text(10, y + ROW, LEGEND, colour=FAINT))
+    parts.append(text(10, y + ROW, legend(panels), colour=FAINT))
     y += ROW + GROUP_GAP
     head = (
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{y}" '

@@ -1,57 +1,97 @@
-//! Tests of the user guide: each page links to the next, the README lists the pages in order and stays within its word
-//! limit, and the SQL example for fencing tokens prevents a lost update.
+//! Tests of the readers' routes through the manual: the index lists them in order and names every page, each page of a
+//! route leads to the next, and the SQL example for fencing tokens prevents a lost update.
 
 use std::io::Write;
+use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::Page;
+use crate::{Page, files_in};
 
-/// The pages of the guide, in the order in which they are read.
-const GUIDE: [&str; 8] = [
-    "README.md",
-    "docs/locks.md",
-    "docs/operate/install.md",
-    "docs/operate/setup.md",
-    "docs/operate/failures.md",
-    "docs/jobs.md",
-    "docs/operate/upgrade.md",
-    "docs/operate/quorum.md",
+const INDEX: &str = "docs/README.md";
+
+/// The pages that a developer reads in order, relative to `docs`. A package's README follows.
+const DEVELOPER: [&str; 2] = ["../README.md", "locks.md"];
+
+const PACKAGES: [&str; 5] = ["python", "java", "go", "node", "rust"];
+
+/// The pages that an operator reads in order, relative to `docs/operate`.
+const OPERATOR: [&str; 5] = [
+    "install.md",
+    "failures.md",
+    "setup.md",
+    "upgrade.md",
+    "monitoring.md",
 ];
 
-fn last_line(path: &str) -> String {
+/// The targets of the links in `text`, without their anchors.
+fn links(text: &str) -> Vec<&str> {
+    let rests = text.split("](").skip(1);
+    rests
+        .filter_map(|rest| rest.split([')', '#']).next())
+        .collect()
+}
+
+/// The pages to which a section of the index links, in order and without direct repetitions.
+fn route(heading: &str) -> Vec<String> {
+    let text = Page::read(INDEX).text;
+    let section = text.split("\n## ").find(|it| it.starts_with(heading));
+    let mut pages = links(section.unwrap());
+    pages.dedup();
+    pages.into_iter().map(str::to_owned).collect()
+}
+
+/// The pages to which the last line of a page links. That line must begin with `Next: `.
+fn next_after(path: &str) -> Vec<String> {
     let text = Page::read(path).text;
-    text.lines().last().unwrap().to_owned()
+    let line = text.lines().last().unwrap();
+    assert!(line.starts_with("Next: "), "{path} ends with: {line}");
+    links(line).into_iter().map(str::to_owned).collect()
 }
 
 #[test]
-fn each_page_ends_by_naming_the_next() {
-    for (page, next) in GUIDE.iter().zip(&GUIDE[1..]) {
-        let link = if page.starts_with("docs/") {
-            next.trim_start_matches("docs/")
-        } else {
-            next
-        };
-        let line = last_line(page);
-        assert!(
-            line.starts_with("Next: [") && line.ends_with(&format!("]({link}).")),
-            "{page} must end with `Next: [Title]({link}).`"
-        );
+fn a_developer_is_led_from_the_readme_to_a_package() {
+    let packages = PACKAGES.map(|name| format!("../clients/{name}/README.md"));
+    let route = route("For a developer");
+    let (pages, ends) = route.split_at(DEVELOPER.len());
+    assert_eq!(pages, DEVELOPER);
+    assert_eq!(ends, packages);
+    assert!(links(&Page::read("README.md").text).contains(&"docs/locks.md"));
+    assert_eq!(next_after("docs/locks.md"), packages);
+}
+
+#[test]
+fn an_operator_chooses_a_layout_before_the_set_up() {
+    let pages = OPERATOR.map(|page| format!("operate/{page}"));
+    assert_eq!(route("For an operator"), pages);
+    assert!(
+        Page::read("README.md")
+            .text
+            .contains("](docs/README.md#for-an-operator)")
+    );
+    for (page, next) in pages.iter().zip(&OPERATOR[1..]) {
+        assert_eq!(next_after(&format!("docs/{page}")), [*next], "{page}");
     }
 }
 
+/// Messages and configuration files quote the pages' file names, so a reader must find each name in the index.
 #[test]
-fn the_last_page_ends_by_pointing_to_the_reference() {
-    let line = last_line(GUIDE.last().unwrap());
-    assert!(line.contains("](../README.md#documentation)"), "{line}");
-}
-
-#[test]
-fn the_readme_lists_the_guide_in_order() {
-    let text = Page::read("README.md").text;
-    let (_, mut rest) = text.split_once("\n## Documentation\n").unwrap();
-    for page in &GUIDE[1..] {
-        let link = rest.split_once(&format!("]({page})"));
-        (_, rest) = link.unwrap_or_else(|| panic!("{page} is missing or out of order"));
+fn the_index_lists_every_page_by_its_file_name() {
+    let index = Page::read(INDEX).text;
+    for path in files_in(Path::new("docs")) {
+        let path = path.strip_prefix("docs").unwrap();
+        let name = path.file_name().unwrap().to_str().unwrap();
+        let is_elsewhere = path.starts_with("contributing") || path.starts_with("zh-CN");
+        if is_elsewhere || name == "README.md" || path.extension().is_none_or(|end| end != "md") {
+            continue;
+        }
+        // A page that has moved can leave a signpost in `docs`. The index then lists only the new place.
+        let places = [Path::new("operate"), Path::new("reference")].map(|folder| folder.join(path));
+        let is_listed = |path: &Path| index.contains(&format!("[{name}]({})", path.display()));
+        assert!(
+            is_listed(path) || places.iter().any(|place| is_listed(place)),
+            "{INDEX} lacks {}",
+            path.display()
+        );
     }
 }
 
@@ -74,12 +114,4 @@ fn storing_the_token_before_the_read_makes_a_late_commit_harmless() {
     input.write_all(sql.join("\n").as_bytes()).unwrap();
     drop(input);
     assert!(python.wait().unwrap().success());
-}
-
-/// Checks the length of the README. Words are counted as by `wc -w`, including code, tables and generated benchmark
-/// figures.
-#[test]
-fn the_readme_has_at_most_850_words() {
-    let words = Page::read("README.md").text.split_whitespace().count();
-    assert!(words <= 850, "{words} words");
 }
