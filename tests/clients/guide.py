@@ -1,4 +1,4 @@
-"""Runs the Python code of the guide as a reader pastes it, with only the port changed."""
+"""Runs the Python code of the manual as a reader pastes it, with only the port changed."""
 
 import os
 import re
@@ -11,7 +11,7 @@ sys.path.append(str(ROOT / "tools"))
 from testkit import TIMEOUT_S, Server, temporary  # noqa: E402
 
 # tests/docs/main.rs names the same pages.
-PAGES = ("README.md", "README.zh-CN.md", "docs/locks.md")
+PAGES = ("README.md", "README.zh-CN.md", "docs/locks.md", "docs/reference/packages.md")
 
 for page in PAGES:
     blocks = re.findall(r"```python\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)

@@ -25,6 +25,8 @@
 
 mod guide;
 mod links;
+mod recipes;
+mod shell;
 mod troubleshooting;
 mod versions;
 
@@ -80,16 +82,19 @@ const SOURCES: [&str; 5] = [
 ];
 
 /// The pages whose `python` blocks `tests/clients/guide.py` executes.
-const PASTED: [&str; 3] = ["README.md", "README.zh-CN.md", "docs/locks.md"];
+const PASTED: [&str; 4] = [
+    "README.md",
+    "README.zh-CN.md",
+    "docs/locks.md",
+    "docs/reference/packages.md",
+];
 
 /// The pages whose `bash` blocks `tests/runbooks` executes.
 const RUNBOOKS: &[&str] = &[
     "docs/operate/cluster.md",
-    "docs/reference/compatibility.md",
     "docs/jobs.md",
     "docs/operate/operations.md",
     "docs/operate/quorum-operations.md",
-    "docs/operate/runbooks.md",
     "docs/operate/setup.md",
     "docs/operate/upgrade.md",
 ];
@@ -641,8 +646,9 @@ on_every_server! {
 
             let docs = server.call(("COMMAND", "DOCS", name));
             let complexity = docs.items()[1].field("complexity").as_text().to_owned();
-            let row = format!("| complexity | {complexity} |");
-            assert!(section.contains(&row), "{name}: {row}");
+            let row = text.lines().find(|line| line.starts_with(&format!("| [{name}](")));
+            let row = row.unwrap_or_else(|| panic!("no row for {name}"));
+            assert!(row.ends_with(&format!("| {complexity} |")), "{row}: {complexity}");
 
             let info = server.call(("COMMAND", "INFO", name));
             let categories: Vec<String> = info.items()[0].items()[6]
@@ -653,8 +659,11 @@ on_every_server! {
             // Redis 7.0 has no ACL categories for module commands.
             assert_eq!(categories.is_empty(), !flavour.at_least_7_2());
             let own = if flavour.has_lock_category() { "" } else { " `@lock`" };
-            let row = format!("| ACL categories | {}{own} |", categories.join(" "));
-            assert!(categories.is_empty() || section.contains(&row), "{name}: {row}");
+            let listed = row.split(" | ").nth(1).unwrap();
+            if !categories.is_empty() {
+                // The heading of the column names `@lock` for all commands.
+                assert_eq!(format!("{listed} `@lock`"), categories.join(" ") + own, "{name}");
+            }
         }
     }
 

@@ -37,8 +37,10 @@ fn errors_without_the_module(flavour: Flavour) -> Vec<Reply> {
     let server = Server::build(flavour)
         .without_module()
         .config("enable-module-command", "no")
+        .config("rename-command CONFIG", "")
         .start();
     server.raw().pipeline([
+        "CONFIG GET appendonly",
         "LOCK.ACQUIRE k alice 1000",
         "LOCK.QACQUIRE k alice 1000",
         "MODULE LOAD lock.so",

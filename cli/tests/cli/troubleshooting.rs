@@ -6,12 +6,21 @@ use testkit::{Server, free_port, on_servers, root};
 on_servers! {
     [redis_8_8]
 
-    fn the_command_reports_each_error_that_the_page_quotes(flavour) {
+    fn the_command_reports_each_error_that_the_page_quotes(flavour) needs(replicaof, own_config) {
         let (server, protected) = (Server::start(flavour), Server::start(flavour));
         assert_eq!(protected.call("CONFIG SET requirepass secret"), "OK");
+        let mut with_wrong_password = redis_lock(&protected, "list");
+        with_wrong_password.env("REDIS_LOCK_AUTH", "wrong");
+        // A server cannot replace a folder with its new configuration file, even as root.
+        let _replica = Server::build(flavour).replica_of(&server).start();
+        let file = &server.info("server")["config_file"];
+        std::fs::remove_file(file).unwrap();
+        std::fs::create_dir(file).unwrap();
         let mistakes = [
             redis_lock_at(&urls([free_port()]), "list"),
             redis_lock(&protected, "list"),
+            with_wrong_password,
+            redis_lock(&server, "failover"),
             redis_lock(&server, "-a secret list"),
             redis_lock(&server, "run --ttl 30 job -- true"),
             redis_lock(&server, "run job"),

@@ -60,7 +60,7 @@ impl Clients {
     }
 
     /// Reports what happened to the job, the `WATCHDOG` holder and the waiter, and whether grants are paused, in the
-    /// words of the table in `docs/reference/guarantees.md`. A lock counts as kept only if its original grant is renewed after
+    /// words that `table` returns. A lock counts as kept only if its original grant is renewed after
     /// the event.
     pub(super) fn outcome(mut self, primary: &Server) -> [&'static str; 4] {
         // Use a new connection, since Sentinel closes existing ones when it promotes a server.

@@ -105,23 +105,24 @@ const ROWS: &[(&str, &[Event])] = {
         ("all servers restart at once", &[
             (Redis, Plain, DEFAULT, events::all_stop_and_start),
         ]),
-        ("a cluster [gets a shard](cluster.md#add-a-shard)", &[
+        ("a cluster [gets a shard](../operate/cluster.md#add-a-shard)", &[
             (Valkey, Cluster, SHORT, resharding::shard_is_added),
         ]),
-        ("[a reshard](cluster.md#reshard) moves the lock's slot", &[
+        ("[a reshard](../operate/cluster.md#reshard) moves the lock's slot", &[
             (Redis, TwoShards, SHORT, resharding::slot_moves),
         ]),
-        ("that move is interrupted, and [then finished](cluster.md#finish-an-interrupted-move)", &[
+        ("that move is interrupted, and [then finished](../operate/cluster.md#finish-an-interrupted-move)", &[
             (Valkey, TwoShards, SHORT, resharding::move_is_interrupted),
         ]),
-        ("another shard is emptied and [removed](cluster.md#remove-a-shard)", &[
+        ("another shard is emptied and [removed](../operate/cluster.md#remove-a-shard)", &[
             (Redis, TwoShards, SHORT, resharding::shard_is_removed),
         ]),
     ]
 };
 
 /// Parses the cost table in `docs/reference/guarantees.md` into each row's event and expected results. Text after a comma in a
-/// result cell is a remark, and is dropped.
+/// result cell is a remark, and is dropped. The page promises that a package keeps its lock through every event, and
+/// explains the column "connections" for a holder with `WATCHDOG` and a waiter with `BLOCK`.
 fn table() -> Vec<(String, Vec<String>)> {
     let page = fs::read_to_string(root().join("docs/reference/guarantees.md")).unwrap();
     let (_, section) = page.split_once("## The cost of each event").unwrap();
@@ -129,8 +130,14 @@ fn table() -> Vec<(String, Vec<String>)> {
     let row = |line: &str| {
         let mut cells = line.trim_matches('|').split('|').map(str::trim);
         let event = cells.next().unwrap().to_owned();
-        let results = cells.map(|cell| cell.split(',').next().unwrap().replace('*', ""));
-        (event, results.collect())
+        let (watchdog, waiter) = match cells.next().unwrap() {
+            "stay" => ("kept", "stays"),
+            "end" => ("disconnected", "queues again"),
+            other => panic!("{event}: connections cannot {other}"),
+        };
+        let quiet = cells.next().unwrap().split(',').next().unwrap();
+        let results = ["kept", watchdog, waiter, quiet.trim_matches('*')];
+        (event, results.map(str::to_owned).to_vec())
     };
     let lines = lines.take_while(|line| line.starts_with('|'));
     lines.skip(2).map(row).collect()
