@@ -402,7 +402,7 @@ $(RELEASES)/0.1.4.deb: | $(RELEASES)/0.1.4-source
 .PHONY: test-host
 EARLIER ?= $(RELEASES)/0.1.4.deb
 test-host: export PYTHONPATH = $(CURDIR)/tools
-test-host: $(EARLIER) $(if $(PACKAGE),,package) ## Follow the guide on Debian hosts under systemd, as root
+test-host: $(EARLIER) $(if $(PACKAGE),,package) ## Follow the operator's pages on Debian hosts under systemd, as root
 	scripts/install-deps --host
 	$(AS_ROOT) python3 tests/host/run.py $(TARGET)/debian-12 \
 	  $(or $(PACKAGE),dist/redis-lock_$$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)-1_$$(dpkg --print-architecture).deb) \

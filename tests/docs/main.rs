@@ -732,7 +732,9 @@ on_every_server! {
 
     fn shell_lines_work(flavour) {
         for block in blocks_in("sh") {
-            for line in &block.lines {
+            // A backslash at the end of a line continues the command.
+            let lines: Vec<&str> = block.lines.iter().map(|line| line.trim_start()).collect();
+            for line in lines.join("\n").replace("\\\n", "").lines() {
                 let outcome = check_shell(line, flavour);
                 outcome.unwrap_or_else(|problem| panic!("{}: {problem}", block.place));
             }
