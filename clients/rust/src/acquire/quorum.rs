@@ -79,7 +79,7 @@ impl<'a> QuorumAcquisition<'a> {
 
     /// Returns within the wait and the grace. Confirming a short first lease may add one request.
     pub(crate) async fn run(mut self) -> Result<Arc<Lease>, Error> {
-        if matches!(self.mode, Mode::Limit(_)) {
+        if matches!(self.mode, Mode::Limit { .. }) {
             return Err(Error::Unsupported(
                 "a quorum cannot keep a limit: two majorities can each see room",
             ));

@@ -28,6 +28,7 @@ pub struct Lock {
     pub(super) failover_timeout: Duration,
     keep: Duration,
     mode: Mode,
+    permits: u32,
     has_short_first_lease: bool,
 }
 
@@ -50,6 +51,7 @@ impl Lock {
             failover_timeout: GRACE,
             keep: Duration::from_secs(10),
             mode: Mode::Exclusive,
+            permits: 1,
             has_short_first_lease: false,
         }
     }
@@ -149,7 +151,19 @@ impl Lock {
     #[must_use]
     pub fn limit(mut self, limit: u32) -> Self {
         assert!(limit > 0, "limit must be at least 1");
-        self.mode = Mode::Limit(limit);
+        self.mode = Mode::Limit { limit, permits: 1 };
+        self
+    }
+
+    /// Sets how many permits of the [`limit`](Self::limit) this lock takes. The default is 1. The
+    /// permits are granted all at once, and share one token, one lease and one release.
+    ///
+    /// Acquiring fails with [`Error::Invalid`] if `permits` is zero, exceeds the limit, or is more
+    /// than 1 without a limit. More than one permit needs module 0.1.7 or later, which allows up
+    /// to 1,000.
+    #[must_use]
+    pub fn permits(mut self, permits: u32) -> Self {
+        self.permits = permits;
         self
     }
 
@@ -224,6 +238,18 @@ impl Lock {
         self.owner.clone().unwrap_or_else(default_owner)
     }
 
+    fn checked_mode(&self) -> Result<Mode, Error> {
+        match (self.mode, self.permits) {
+            (_, 0) => Err(Error::Invalid("permits must be at least 1")),
+            (mode, 1) => Ok(mode),
+            (Mode::Limit { limit, .. }, permits) if permits <= limit => {
+                Ok(Mode::Limit { limit, permits })
+            }
+            (Mode::Limit { .. }, _) => Err(Error::Invalid("permits must not exceed limit")),
+            _ => Err(Error::Invalid("several permits need a limit")),
+        }
+    }
+
     fn checked_settings(&self) -> Result<Settings, Error> {
         let Settings {
             ttl,
@@ -258,7 +284,7 @@ impl Lock {
         wait: Duration,
         unfinished: Option<watch::Receiver<()>>,
     ) -> Result<Arc<Lease>, Error> {
-        let settings = self.checked_settings()?;
+        let (settings, mode) = (self.checked_settings()?, self.checked_mode()?);
         let session = &locks.session;
         let holder = Holder {
             key: key.to_owned(),
@@ -272,7 +298,7 @@ impl Lock {
         let acquisition = async {
             match &session.route {
                 Route::Server(transport, subscriber) => {
-                    Acquisition::new(session, transport, subscriber, holder, self.mode, self.keep)
+                    Acquisition::new(session, transport, subscriber, holder, mode, self.keep)
                         .run(wait, self.failover_timeout, unfinished)
                         .await
                 }
@@ -281,7 +307,7 @@ impl Lock {
                         session,
                         coordinators,
                         holder,
-                        self.mode,
+                        mode,
                         wait,
                         self.failover_timeout,
                         self.has_short_first_lease,

@@ -57,6 +57,11 @@ impl From<redis::RedisError> for Error {
                 };
                 Self::Redis((error.kind(), text, error.to_string()).into())
             }
+            Some("ERR") if error.detail() == Some("unknown option 'PERMITS'") => {
+                let text =
+                    "to take several permits, upgrade the redis-lock module to 0.1.7 or later";
+                Self::Redis((error.kind(), text, error.to_string()).into())
+            }
             _ => Self::Redis(error),
         }
     }

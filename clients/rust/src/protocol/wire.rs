@@ -11,7 +11,7 @@ use super::constants::MAX_NUMBER;
 pub(crate) enum Mode {
     Exclusive,
     Shared,
-    Limit(u32),
+    Limit { limit: u32, permits: u32 },
 }
 
 /// What a request does if the lock is taken.
@@ -51,7 +51,9 @@ impl Holder {
         match mode {
             Mode::Exclusive => &mut command,
             Mode::Shared => command.arg("SHARED"),
-            Mode::Limit(limit) => command.arg(("LIMIT", limit)),
+            // Modules before 0.1.7 reject `PERMITS`, so a request for one permit omits it.
+            Mode::Limit { limit, permits: 1 } => command.arg(("LIMIT", limit)),
+            Mode::Limit { limit, permits } => command.arg(("LIMIT", limit, "PERMITS", permits)),
         };
         match queue {
             Queue::Skip => &mut command,

@@ -13,6 +13,7 @@ use crate::protocol::{MAX_TIME, Mode, Queue, Reply, milliseconds};
 // What a server with default settings refuses must not pass a test.
 const MAX_KEEP: Duration = Duration::from_secs(60);
 const MAX_OWNER_BYTES: usize = 512;
+const MAX_PERMITS: u32 = 1000;
 
 pub(super) fn execute(table: &mut Table, command: &Cmd, now: Instant) -> RedisResult<Value> {
     let words = command.args_iter().map(|word| match word {
@@ -74,7 +75,8 @@ fn parse_request<'a>(
     }
     let (mode, options) = match options {
         ["SHARED", rest @ ..] => (Mode::Shared, rest),
-        ["LIMIT", limit, rest @ ..] => (Mode::Limit(number::<NonZeroU32>(limit)?.get()), rest),
+        ["LIMIT", limit, "PERMITS", permits, rest @ ..] => (parse_limit(limit, permits)?, rest),
+        ["LIMIT", limit, rest @ ..] => (parse_limit(limit, "1")?, rest),
         rest => (Mode::Exclusive, rest),
     };
     let queue = match *options {
@@ -88,6 +90,14 @@ fn parse_request<'a>(
     };
     let (owner, id) = (owner.to_owned(), id.to_owned());
     Ok((Request { owner, id, mode }, queue))
+}
+
+fn parse_limit(limit: &str, permits: &str) -> RedisResult<Mode> {
+    let (limit, permits) = (number::<NonZeroU32>(limit)?.get(), number(permits)?);
+    if !(1..=limit.min(MAX_PERMITS)).contains(&permits) {
+        return Err(refusal("PERMITS must be 1 to 1000, and at most LIMIT"));
+    }
+    Ok(Mode::Limit { limit, permits })
 }
 
 /// The fields of `LOCK.INFO` that the package reads.

@@ -17,6 +17,15 @@ pub(super) struct Request {
     pub(super) mode: Mode,
 }
 
+impl Request {
+    fn permits(&self) -> u64 {
+        match self.mode {
+            Mode::Limit { permits, .. } => permits.into(),
+            Mode::Exclusive | Mode::Shared => 1,
+        }
+    }
+}
+
 pub(super) struct Hold {
     pub(super) request: Request,
     pub(super) token: u64,
@@ -49,10 +58,11 @@ impl Entry {
     fn has_room_for(&self, request: &Request) -> bool {
         let limit = match request.mode {
             Mode::Exclusive => 1,
-            Mode::Shared => usize::MAX,
-            Mode::Limit(limit) => limit as usize,
+            Mode::Shared => u64::MAX,
+            Mode::Limit { limit, .. } => limit.into(),
         };
-        self.holds.len() < limit
+        let taken: u64 = self.holds.iter().map(|hold| hold.request.permits()).sum();
+        taken + request.permits() <= limit
             && !self.is_exclusive()
             && self.owners().all(|owner| owner != request.owner)
     }

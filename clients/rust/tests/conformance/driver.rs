@@ -389,6 +389,9 @@ fn lock(key: &str, request: &Value) -> Lock {
     if let Some(limit) = request["limit"].as_u64() {
         lock = lock.limit(limit.try_into().expect("limit"));
     }
+    if let Some(permits) = request["permits"].as_u64() {
+        lock = lock.permits(permits.try_into().expect("permits"));
+    }
     lock
 }
 
