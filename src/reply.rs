@@ -1,6 +1,7 @@
 //! Replies that several lock commands share.
 
 use lock::fence::Token;
+use lock::permits::Permits;
 use lock::record::Owner;
 use lock::rules::Done;
 use module_api::Reply;
@@ -23,5 +24,14 @@ pub(crate) fn grant(grant: Token, generated_owner: Option<Owner<'_>>) -> Reply {
     match generated_owner {
         None => token(grant),
         Some(owner) => Reply::Array(vec![token(grant), Reply::Bulk(owner.bytes().to_vec())]),
+    }
+}
+
+/// Appends the field `permits` to the description of a holder or a waiter, if it has or wants several.
+pub(crate) fn with_permits(fields: Reply, permits: Permits) -> Reply {
+    if permits.are_several() {
+        fields.with_field("permits", Reply::Integer(permits.get().into()))
+    } else {
+        fields
     }
 }

@@ -33,6 +33,8 @@ BATCH = 1_000
 LONG = 86_400_000
 # Longer than it takes to ask for all places.
 KEEP_MS = sized(10_000, 500)
+# The limit of a semaphore, and the most permits that one request may take.
+PERMITS, MOST = 10_000, 1_000
 # Has all keys of a database gone, and costs the server itself nothing.
 GONE = "SWAPDB 0 1"
 
@@ -179,6 +181,44 @@ def shares_of_many_locks_have_expired(client):
     return f"LOCK.MRENEW 256 {' '.join(locks)} o {LONG}", None
 
 
+def hold_permits(client: Client, permits: int, options: str = str(LONG)) -> None:
+    """Fills the semaphore with holders of `permits` each."""
+    ask = f"LOCK.ACQUIRE k o{{}} {options} LIMIT {PERMITS} PERMITS {permits}"
+    send_many(client, map(ask.format, range(PERMITS // permits)), is_token)
+
+
+def wait_for_permits(client: Client) -> None:
+    ask = f"LOCK.ACQUIRE k w{{}} {LONG} LIMIT {PERMITS} PERMITS {MOST} QUEUE 60000 REQID r"
+    send_many(client, map(ask.format, range(MANY // 10)), lambda answer: answer == 0)
+
+
+def permits_are_passed_on(client: Client) -> tuple[Callable[[], bool], None]:
+    hold_permits(client, MOST)
+    wait_for_permits(client)
+    owners = [f"o{number}" for number in range(PERMITS // MOST)] + [f"w{number}" for number in range(MANY // 10)]
+    # A quarter of the queue shows the same stalls as all of it.
+    return step_by_step(client, (f"LOCK.RELEASE k {owner}" for owner in owners[: len(owners) // 4]), 1)
+
+
+def permits_expire(client: Client) -> tuple[str, Callable[[], bool]]:
+    # This share keeps the key from expiring, so that the module has to remove the others.
+    client.call(f"LOCK.ACQUIRE k stays {LONG} SHARED")
+    ask = f"LOCK.ACQUIRE k o{{}} {sized(3_000, 500)} LIMIT {2 * PERMITS} PERMITS {MOST}"
+    send_many(client, map(ask.format, range(PERMITS // MOST)), is_token)
+    wait_for_permits(client)
+    return "PING", lambda: figure(client, "handovers") >= PERMITS // MOST - 1
+
+
+def permits_are_renewed(client: Client) -> tuple[str, Callable[[], bool]]:
+    hold_permits(client, MOST, "3000 WATCHDOG")
+    return "PING", lambda: figure(client, "watchdog_renewals") >= PERMITS // MOST
+
+
+def holders_of_permits_are_shown(client: Client) -> tuple[str, None]:
+    hold_permits(client, 2)
+    return "LOCK.INFO k", None
+
+
 def step_by_step(client, commands, count):
     """A case whose stall is in the growth of a table. Its commands go out a few at a time."""
 
@@ -229,6 +269,10 @@ CASES = {
     "256 locks are taken by one command": as_many_locks_as_one_command_may_name,
     "256 locks that 100,000 readers wait for are released by one command": many_readers_of_many_locks_are_granted,
     "256 locks with 100,000 shares that have expired are renewed by one command": shares_of_many_locks_have_expired,
+    "10,000 permits are released, 1,000 at a time, to 10,000 who wait for 1,000 each": permits_are_passed_on,
+    "10,000 permits expire, and 10,000 wait for 1,000 each": permits_expire,
+    "10,000 permits are renewed by the watchdog": permits_are_renewed,
+    "a semaphore with 5,000 holders of two permits is shown": holders_of_permits_are_shown,
 }
 
 

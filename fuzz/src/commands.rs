@@ -17,6 +17,7 @@ const SYNTAXES: [&[Part]; 7] = [
             Word::Request,
             Word::Shared,
             Word::Limit,
+            Word::Permits,
             Word::Queue,
             Word::Notify,
         ]),
@@ -184,8 +185,23 @@ fn check_options<'a>(
     if let Some(shared) = options.shared {
         use lock::rules::Mode;
         left -= match shared {
-            Mode::Shared { limit: Some(_) } => 2,
-            Mode::Shared { limit: None } => 1,
+            Mode::Shared {
+                limit: Some(limit),
+                permits,
+            } => {
+                assert!(u32::from(permits.get()) <= limit.get());
+                // `PERMITS 1` leaves no trace in the options.
+                let is_given = permits.are_several() || left == 4;
+                assert!(!is_given || has_option("PERMITS", permits.to_string()));
+                if is_given { 4 } else { 2 }
+            }
+            Mode::Shared {
+                limit: None,
+                permits,
+            } => {
+                assert!(!permits.are_several());
+                1
+            }
             Mode::Exclusive { .. } => panic!("SHARED is not exclusive"),
         };
     }

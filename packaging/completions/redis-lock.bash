@@ -507,7 +507,7 @@ _redis__lock() {
             return 0
             ;;
         redis__lock__subcmd__run)
-            opts="-c -n -w -s -x -o -E -u -h -p --command --nonblock --wait --shared --exclusive --close --limit --conflict-exit-code --ttl --at-least --at-most --grace --failover-timeout --quorum --local --verbose --help --url --host --port --tls --user --sentinel --sentinel-user --cacert --cert --key"
+            opts="-c -n -w -s -x -o -E -u -h -p --command --nonblock --wait --shared --exclusive --close --limit --permits --conflict-exit-code --ttl --at-least --at-most --grace --failover-timeout --quorum --local --verbose --help --url --host --port --tls --user --sentinel --sentinel-user --cacert --cert --key"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -530,6 +530,10 @@ _redis__lock() {
                     return 0
                     ;;
                 --limit)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --permits)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

@@ -48,7 +48,8 @@ complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "setup" -d 'Ad
 complete -c redis-lock -n "__fish_redis_lock_needs_command" -f -a "remove" -d 'Take the module out of the configuration of a server on this host'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s c -l command -d 'The job as one string for $SHELL, after the key' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s w -l wait -d 'Fail if the lock is still busy after this time' -r
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l limit -d 'Share the lock among this many jobs at most' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l limit -d 'Share the lock among this many jobs at most, or with --permits, this many permits' -r
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l permits -d 'Take this many of the permits of --limit, all or none' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -s E -l conflict-exit-code -d 'The exit status if the lock is busy' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l ttl -d 'The lease, which is renewed while the job runs: by default 30s, or the server\'s limit if lower' -r
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand run" -l at-least -d 'Keep the lock for this long even if the job ends sooner; raises a shorter lease' -r

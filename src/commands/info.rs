@@ -20,7 +20,7 @@ impl Command<Locks> for Info {
     const SPEC: &'static Spec = &Spec {
         name: c"LOCK.INFO",
         summary: c"Shows a lock's owners, hold count, TTL and token",
-        complexity: c"O(N) where N is the number of holders shown",
+        complexity: c"O(N) where N is the number of holders shown, plus those with several permits",
         arity: -2,
         flags: c"readonly",
         tips: Some(c"nondeterministic_output"),
@@ -59,9 +59,9 @@ impl Command<Locks> for Info {
 /// The maximum number of holders that `LOCK.INFO` lists when `COUNT` is not given.
 const SHOWN: usize = 100;
 
-/// Builds the reply, which always has the same fields in the same order. `ttl` follows `PTTL`: -1 without a TTL, -2 for
-/// a free lock. For a shared lock, `token` and `age` describe the share with the highest token, and `ttl` is the key's
-/// TTL.
+/// Builds the reply, whose fields always come in the same order. `ttl` follows `PTTL`: -1 without a TTL, -2 for a free
+/// lock. For a shared lock, `token` and `age` describe the share with the highest token, and `ttl` is the key's TTL.
+/// `permits` is added at the end only if a holder has several.
 fn describe(holders: &Holders, waiters: usize, now: UnixMillis) -> Reply {
     let some = &holders.some;
     let is_held = holders.is_held;
@@ -79,14 +79,15 @@ fn describe(holders: &Holders, waiters: usize, now: UnixMillis) -> Reply {
         (owner, Reply::unsigned(holder.holds))
     });
     let grants = some.iter().map(|holder| {
-        Reply::fields([
+        let grant = Reply::fields([
             ("owner", Reply::Bulk(holder.owner.clone())),
             ("token", token(holder.token)),
             ("ttl", Reply::Integer(ttl(holder.deadline))),
-        ])
+        ]);
+        reply::with_permits(grant, holder.permits)
     });
     let longest = if is_held { ttl(holders.deadline) } else { -2 };
-    Reply::fields([
+    let info = Reply::fields([
         ("state", Reply::Word(if is_held { "held" } else { "free" })),
         ("mode", if_held(Reply::Word(mode))),
         ("owners", Reply::Map(owners.collect())),
@@ -97,5 +98,10 @@ fn describe(holders: &Holders, waiters: usize, now: UnixMillis) -> Reply {
         ("age", holders.token.map_or(Reply::Nil, age)),
         ("grants", Reply::Array(grants.collect())),
         ("holders", Reply::count(holders.number)),
-    ])
+    ]);
+    if holders.extra_permits == 0 {
+        return info;
+    }
+    let in_use = holders.number + holders.extra_permits;
+    info.with_field("permits", Reply::count(in_use))
 }

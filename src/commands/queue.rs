@@ -4,6 +4,7 @@ use super::node::queue_lines;
 use crate::clock::monotonic_clock;
 use crate::error::Error;
 use crate::locks::Locks;
+use crate::reply;
 use crate::waiter::Waiter as BlockedClient;
 use arguments::{DEFAULT_COUNT, Options, Word, required};
 use lock::name::Lock;
@@ -54,20 +55,21 @@ fn describe(waiter: &Waiter<BlockedClient>, now: MonotonicMillis) -> Reply {
     let waited = now.0.saturating_sub(waiter.since.0);
     let (mode, limit) = match waiter.mode {
         Mode::Exclusive { .. } => ("exclusive", None),
-        Mode::Shared { limit: None } => ("shared", None),
-        Mode::Shared { limit } => ("limit", limit),
+        Mode::Shared { limit: None, .. } => ("shared", None),
+        Mode::Shared { limit, .. } => ("limit", limit),
     };
     let way = match &waiter.wait_state {
         WaitState::Blocked(..) => "block",
         WaitState::Kept(_) => "queue",
     };
     let limit = limit.map_or(Reply::Nil, |limit| Reply::Integer(limit.get().into()));
-    Reply::fields([
+    let entry = Reply::fields([
         ("owner", Reply::Bulk(owner)),
         ("client-id", Reply::unsigned(waiter.client_id.0)),
         ("waited", Reply::unsigned(waited)),
         ("mode", Reply::Word(mode)),
         ("limit", limit),
         ("waits-by", Reply::Word(way)),
-    ])
+    ]);
+    reply::with_permits(entry, waiter.mode.permits())
 }

@@ -17,7 +17,8 @@ impl Command<Locks> for Release {
     const SPEC: &'static Spec = &Spec {
         name: c"LOCK.RELEASE",
         summary: c"Releases a lock; a re-entered lock needs one release per acquire",
-        complexity: c"O(1), or O(log N) for a share, N being the number of holders",
+        complexity:
+            c"O(1), or O(K log N) for a share of K permits, N being the number of permits in use",
         arity: -3,
         flags: c"write fast",
         tips: None,

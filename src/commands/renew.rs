@@ -17,7 +17,8 @@ impl Command<Locks> for Renew {
     const SPEC: &'static Spec = &Spec {
         name: c"LOCK.RENEW",
         summary: c"Renews a lock by resetting its TTL; ttl is in milliseconds",
-        complexity: c"O(1), or O(log N) for a share, N being the number of holders",
+        complexity:
+            c"O(1), or O(K log N) for a share of K permits, N being the number of permits in use",
         arity: -4,
         flags: c"write fast",
         tips: None,

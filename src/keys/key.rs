@@ -5,6 +5,7 @@
 use super::share_set::{self, is_share_set};
 use lock::fence::Token;
 use lock::lease::Deadline;
+use lock::permits::Permits;
 use lock::record::{MAX_OWNER_LEN, Owner, Record, RequestId};
 use lock::refusal::Refusal;
 use lock::rules::{Hold, Layout, LockState, Put, Requester, Write};
@@ -16,6 +17,7 @@ pub(crate) struct Holder {
     /// The owner's name, truncated to `MAX_OWNER_LEN`, since other software may write longer names.
     pub(crate) owner: Vec<u8>,
     pub(crate) holds: u64,
+    pub(crate) permits: Permits,
     pub(crate) token: Option<Token>,
     pub(crate) deadline: Option<Deadline>,
 }
@@ -25,6 +27,8 @@ pub(crate) struct Holder {
 pub(crate) struct Holders {
     pub(crate) is_held: bool,
     pub(crate) number: usize,
+    /// How many more permits than holders there are.
+    pub(crate) extra_permits: usize,
     /// When the lock's key expires, if the lock is held and has a TTL.
     pub(crate) deadline: Option<Deadline>,
     /// The holder's token, or the highest token of a shared lock.
@@ -87,12 +91,14 @@ pub(crate) fn holders(
     let holder = Holder {
         owner: hold.owner.iter().copied().take(MAX_OWNER_LEN).collect(),
         holds: hold.holds,
+        permits: Permits::ONE,
         token: hold.token(),
         deadline: hold.deadline,
     };
     Ok(Holders {
         is_held: true,
         number: 1,
+        extra_permits: 0,
         deadline: holder.deadline,
         token: holder.token,
         some: vec![holder],
@@ -155,7 +161,9 @@ pub(super) fn grant(
 ) {
     match write {
         Write::Record(record) => put(key, record),
-        Write::Share(deadline) => share_set::add_share(key, owner, request, token, *deadline),
+        Write::Share(deadline, permits) => {
+            share_set::add_share(key, owner, request, token, *deadline, *permits);
+        }
     }
 }
 

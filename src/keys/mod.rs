@@ -264,6 +264,17 @@ impl Keyspace for Keys<'_> {
         self.accepts_writes != Some(false)
     }
 
+    fn is_out_of_memory(&mut self, lock: Lock<'_>) -> bool {
+        if !self.ctx.is_out_of_memory() {
+            return false;
+        }
+        self.open = None;
+        self.select(lock.db);
+        // The probe tells how the last command found the server, which is out of date in a long run of timer callbacks.
+        // So rely on it only to learn whether eviction helps.
+        !self.ctx.may_evict() || is_out_of_memory(self.ctx, lock.key)
+    }
+
     fn redirection(&mut self, lock: Lock<'_>) -> Option<Refusal> {
         (self.ctx.is_in_cluster() && self.probe_write(lock) == Writable::NotHere)
             .then(|| redirection(self.ctx, lock.key))

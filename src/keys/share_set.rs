@@ -4,16 +4,20 @@
 //! deadline. Removing the last share deletes the key.
 
 use super::key::{Holder, Holders, deadline};
+use crate::clock::wall_clock;
+use foldhash::HashSet;
 use lock::fence::Token;
 use lock::lease::Deadline;
+use lock::permits::Permits;
 use lock::record::{Owner, OwnerBuf, RequestId, RequestIdBuf};
 use lock::refusal::Refusal;
 use lock::rules::{LockState, Requester, Share, Shares};
-use lock::share::{self, MARK, MAX_DEADLINE, Member};
+use lock::share::{self, MARK, MAX_DEADLINE, Member, Summary};
 use lock::time::UnixMillis;
 use module_api::{Key, KeyView, Kind, OpenKey, Scores, Side, Value, call};
 
-/// The score range of the holders whose leases are still valid at `now`. A holder's score is its deadline.
+/// The score range of the permits whose leases are still valid at `now`: the `o:` members of shares with one permit,
+/// and the `p:` members of the others.
 fn lasting(now: UnixMillis) -> Scores {
     Scores {
         min: share::exact(now.0),
@@ -22,11 +26,20 @@ fn lasting(now: UnixMillis) -> Scores {
     }
 }
 
-/// The score range of the holders whose leases have expired at `now`.
+/// The score range of the permits whose leases have expired at `now`.
 fn expired(now: UnixMillis) -> Scores {
     Scores {
         min: 0.0,
         max: share::exact(now.0),
+        is_open: true,
+    }
+}
+
+/// The score range of the holders of several permits whose deadline is at least `from`, and before `until`.
+fn summaries(from: Deadline, until: Deadline) -> Scores {
+    Scores {
+        min: Summary::boundary(from),
+        max: Summary::boundary(until),
         is_open: true,
     }
 }
@@ -49,7 +62,7 @@ const TOKENS: Scores = Scores {
     is_open: true,
 };
 
-/// The score range of all valid deadlines. Scores above `MAX_DEADLINE` are ignored.
+/// The score range of all valid deadlines. Scores above `MAX_DEADLINE` are not deadlines.
 fn deadlines() -> Scores {
     Scores {
         min: 0.0,
@@ -58,7 +71,7 @@ fn deadlines() -> Scores {
     }
 }
 
-/// The maximum number of expired shares removed in one batch.
+/// The maximum number of expired permits removed in one batch.
 const DROPPED_AT_ONCE: usize = 32;
 
 /// Reads a shared lock's state for one requester. If `drops` is true, also removes a batch of expired holders.
@@ -77,13 +90,14 @@ pub(super) fn state<'k>(
     let Some(next_expiry) = next_expiry else {
         return Ok(LockState::Free);
     };
-    let count = requester.counts.then(|| count_sharing(set, now));
+    let count = requester.counts.then(|| count_permits(set, now));
     let owner = requester.owner;
-    let own = share_deadline(set, owner, now).map(|deadline| {
+    let own = share_of(set, owner, now).map(|(deadline, permits)| {
         let score = set.score(&share::token(owner));
         Share {
             token: score.and_then(share::token_of_score),
             deadline,
+            permits,
             is_repeated: score.is_some()
                 && requester
                     .request
@@ -117,10 +131,43 @@ fn check_mark(set: &KeyView<'_>) -> Result<(), Refusal> {
     }
 }
 
-/// The deadline of `owner`'s share, or `None` if it is missing or expired.
-fn share_deadline(set: &KeyView<'_>, owner: Owner<'_>, now: UnixMillis) -> Option<Deadline> {
-    let deadline = share::deadline_of_score(set.score(&share::holder(owner))?)?;
-    (!deadline.has_expired(now)).then(|| capped(set, deadline))
+/// The deadline and permits of `owner`'s share, or `None` if it is missing or expired.
+fn share_of(set: &KeyView<'_>, owner: Owner<'_>, now: UnixMillis) -> Option<(Deadline, Permits)> {
+    let score = set.score(&share::holder(owner))?;
+    let (deadline, permits) = if let Some(deadline) = share::deadline_of_score(score) {
+        (deadline, Permits::ONE)
+    } else {
+        // Go by the first permit, not by the summary. Expired permits are removed in order, so the share is whole if
+        // that one is left. A summary can outlive its permits, and look valid to a server whose clock is behind.
+        let permits = Summary::of_score(score)?.permits;
+        let first = share::permit(token_of(set, owner)?, 0);
+        (share::deadline_of_score(set.score(&first)?)?, permits)
+    };
+    (!deadline.has_expired(now)).then(|| (capped(set, deadline), permits))
+}
+
+/// The token and permits of `owner`'s share, if it has several.
+fn several_of(set: &KeyView<'_>, owner: Owner<'_>) -> Option<(Token, Permits)> {
+    let summary = Summary::of_score(set.score(&share::holder(owner))?)?;
+    Some((token_of(set, owner)?, summary.permits))
+}
+
+/// The `p:` members of a share with several permits.
+fn permit_members(token: Token, permits: Permits) -> impl Iterator<Item = Member> {
+    (0..permits.get()).map(move |index| share::permit(token, index))
+}
+
+/// The members that store the deadline of a share with several permits.
+fn lease_of_several(
+    owner: Owner<'_>,
+    token: Token,
+    deadline: Deadline,
+    permits: Permits,
+) -> impl Iterator<Item = (f64, Member)> {
+    let summary = Summary { deadline, permits };
+    permit_members(token, permits)
+        .map(move |permit| (share::exact(deadline.0), permit))
+        .chain([(summary.score(), share::holder(owner))])
 }
 
 /// Caps a share's deadline at the key's own expiry.
@@ -153,24 +200,37 @@ pub(super) fn is_held_by(
 pub(super) fn holders_of(set: &KeyView<'_>, token: Token, now: UnixMillis) -> Vec<Holder> {
     let holder = |member: &Member| {
         let owner = share::owner_of_token(member)?;
-        Some(Holder {
-            owner: owner.bytes().to_vec(),
-            holds: 1,
-            token: Some(token),
-            deadline: Some(share_deadline(set, owner, now)?),
-        })
+        describe(set, owner, Some(token), now)
     };
     let members = members(set, of_token(token));
     members.iter().filter_map(holder).collect()
 }
 
-/// Counts the unexpired shares in O(log n), using `ZCOUNT`.
+/// Describes `owner`'s share, or returns `None` if it is missing or expired.
+fn describe(
+    set: &KeyView<'_>,
+    owner: Owner<'_>,
+    token: Option<Token>,
+    now: UnixMillis,
+) -> Option<Holder> {
+    let (deadline, permits) = share_of(set, owner, now)?;
+    Some(Holder {
+        owner: owner.bytes().to_vec(),
+        holds: 1,
+        permits,
+        token,
+        deadline: Some(deadline),
+    })
+}
+
+/// Counts the unexpired permits in O(log n), using `ZCOUNT`.
 ///
 /// The call causes no keyspace event on Valkey. The key was found when it was opened, and that server judges expiry by
 /// one time throughout a command or timer callback.
-pub(super) fn count_sharing(set: &mut OpenKey<'_>, now: UnixMillis) -> usize {
+fn count_permits(set: &mut OpenKey<'_>, now: UnixMillis) -> usize {
     let count = set.while_closed(|ctx, name| {
-        let [from, to] = [now.0, MAX_DEADLINE.0].map(|at| at.to_string());
+        let (mut from, mut to) = (itoa::Buffer::new(), itoa::Buffer::new());
+        let (from, to) = (from.format(now.0), to.format(MAX_DEADLINE.0));
         let words = [name.bytes(), from.as_bytes(), to.as_bytes()];
         match call(ctx, c"ZCOUNT", c"", &words) {
             Value::Integer(count) => usize::try_from(count).ok(),
@@ -188,28 +248,29 @@ pub(super) fn holders(
     count: usize,
 ) -> Result<Holders, Refusal> {
     check_mark(set)?;
-    let number = count_sharing(set, now);
+    let in_use = count_permits(set, now);
     let set: &KeyView<'_> = set;
-    let mut members = Vec::new();
-    set.walk(lasting(now), Side::Lowest, |member, _| {
-        members.push(Member::from_slice(member));
-        members.len() < count
-    });
-    let some: Vec<Holder> = members
+    let some: Vec<Holder> = first_holders(set, now, count)
         .iter()
-        .filter_map(|member| {
+        .filter_map(|(_, member)| {
             let owner = share::owner_of_holder(member)?;
-            Some(Holder {
-                owner: owner.bytes().to_vec(),
-                holds: 1,
-                token: token_of(set, owner),
-                deadline: Some(share_deadline(set, owner, now)?),
-            })
+            describe(set, owner, token_of(set, owner), now)
         })
         .collect();
+    let mut extra_permits = 0;
+    if some.len() < in_use {
+        let lasting = summaries(Deadline(now.0), MAX_DEADLINE);
+        set.walk(lasting, Side::Lowest, |_, score| {
+            let permits = Summary::of_score(score).map_or(1, |summary| summary.permits.get());
+            extra_permits += usize::from(permits - 1);
+            true
+        });
+    }
+    let number = in_use.saturating_sub(extra_permits).max(some.len());
     Ok(Holders {
         is_held: !some.is_empty(),
         number,
+        extra_permits: in_use.saturating_sub(number),
         deadline: deadline(set).filter(|_| number > 0),
         token: if some.len() < number {
             highest_token(set)
@@ -224,13 +285,47 @@ pub(super) fn holders(
 
 /// The current holders, or `None` if there are more than `limit`.
 pub(super) fn sharers(set: &KeyView<'_>, limit: usize, now: UnixMillis) -> Option<Vec<OwnerBuf>> {
-    let (mut owners, mut seen) = (Vec::new(), 0);
-    set.walk(lasting(now), Side::Lowest, |member, _| {
-        owners.extend(share::owner_of_holder(member).map(OwnerBuf::from));
-        seen += 1;
-        seen <= limit
-    });
-    (seen <= limit).then_some(owners)
+    let members = first_holders(set, now, limit + 1);
+    let owners = members
+        .iter()
+        .filter_map(|(_, member)| share::owner_of_holder(member));
+    (members.len() <= limit).then(|| owners.map(OwnerBuf::from).collect())
+}
+
+/// The deadlines and `o:` members of up to `count` current holders, earliest first. The cost depends on `count`, and
+/// not on how many permits they have.
+fn first_holders(set: &KeyView<'_>, now: UnixMillis, count: usize) -> Vec<(f64, Member)> {
+    let mut found = Vec::new();
+    let mut range = lasting(now);
+    let mut skips = 0;
+    while skips <= count {
+        let mut permits_at = None;
+        set.walk(range, Side::Lowest, |member, score| {
+            if share::is_permit(member) {
+                permits_at = Some(score);
+                return false;
+            }
+            found.push((score, Member::from_slice(member)));
+            found.len() < count
+        });
+        // The remaining members with this deadline are permits too.
+        let Some(score) = permits_at else { break };
+        range.min = score.next_up();
+        skips += 1;
+    }
+    if skips > 0 {
+        let most = found.len() + count;
+        let lasting = summaries(Deadline(now.0), MAX_DEADLINE);
+        set.walk(lasting, Side::Lowest, |member, score| {
+            if let Some(summary) = Summary::of_score(score) {
+                found.push((share::exact(summary.deadline.0), Member::from_slice(member)));
+            }
+            found.len() < most
+        });
+        found.sort_by(|(one, _), (other, _)| one.total_cmp(other));
+        found.truncate(count);
+    }
+    found
 }
 
 /// Adds `owner` as a holder of a shared lock. A key of another type is deleted first, since it contains the previous
@@ -241,17 +336,22 @@ pub(super) fn add_share(
     request: Option<RequestId<'_>>,
     token: Token,
     deadline: Deadline,
+    permits: Permits,
 ) {
     if set.kind().is_some_and(|kind| kind != Kind::SortedSet) {
         set.delete();
     }
-    let by_token = share::score_of_token(token);
-    let mut members: Vec<(i64, Member)> = Vec::new();
+    if permits.are_several() && set.kind().is_some() {
+        // Remove as many expired permits as are added. The usual batch is too small to keep up with abandoned shares.
+        drop_batch(set, wall_clock().as_millis(), permits.get().into());
+    }
+    let by_token = share::exact(share::score_of_token(token));
+    let mut members: Vec<(f64, Member)> = Vec::new();
     if set.kind().is_some() {
         // If the owner held this lock before, remove the member with its old request id. The id is part of the member's
         // name, so `ZADD` would not overwrite it.
         let request = request.map(|request| share::request(request, owner));
-        let mut earlier = members_of(set, &[owner]);
+        let mut earlier = members_of_one(set, owner);
         earlier.retain(|member| {
             share::request_of(member, owner).is_some() && Some(member) != request.as_ref()
         });
@@ -260,9 +360,13 @@ pub(super) fn add_share(
         }
     }
     if set.kind().is_none() {
-        members.push((0, Member::from_slice(MARK)));
+        members.push((0.0, Member::from_slice(MARK)));
     }
-    members.push((deadline.0, share::holder(owner)));
+    if permits.are_several() {
+        members.extend(lease_of_several(owner, token, deadline, permits));
+    } else {
+        members.push((share::exact(deadline.0), share::holder(owner)));
+    }
     members.push((by_token, share::token(owner)));
     members.extend(request.map(|request| (by_token, share::request(request, owner))));
     add(set, &members);
@@ -270,13 +374,21 @@ pub(super) fn add_share(
 
 /// Moves the deadline of an owner's share.
 pub(super) fn renew(set: &mut Key<'_>, owner: Owner<'_>, deadline: Deadline) {
-    add(set, &[(deadline.0, share::holder(owner))]);
+    if let Some((token, permits)) = several_of(set, owner) {
+        let members: Vec<_> = lease_of_several(owner, token, deadline, permits).collect();
+        add(set, &members);
+    } else {
+        add(set, &[(share::exact(deadline.0), share::holder(owner))]);
+    }
 }
 
 /// Removes `owner`'s share, and deletes the key if no other share is left.
 pub(super) fn remove_share(set: &mut Key<'_>, owner: Owner<'_>) {
-    let mut members = members_of(set, &[owner]);
+    let mut members = members_of_one(set, owner);
     members.push(share::holder(owner));
+    if let Some((token, permits)) = several_of(set, owner) {
+        members.extend(permit_members(token, permits));
+    }
     remove(set, &members);
 }
 
@@ -286,18 +398,29 @@ fn drop_expired(set: &mut Key<'_>, now: UnixMillis) -> Option<Deadline> {
     if earliest >= share::exact(now.0) {
         return deadline_of(set, earliest);
     }
+    drop_batch(set, now, DROPPED_AT_ONCE);
+    next_expiry(set, now)
+}
+
+/// Removes up to `count` expired permits, and the other members of expired shares.
+fn drop_batch(set: &mut Key<'_>, now: UnixMillis, count: usize) {
     let mut gone = Vec::new();
-    set.walk(expired(now), Side::Lowest, |member, _| {
-        gone.push(Member::from_slice(member));
-        gone.len() < DROPPED_AT_ONCE
-    });
+    for range in [expired(now), summaries(Deadline(0), Deadline(now.0))] {
+        let most = gone.len() + count;
+        set.walk(range, Side::Lowest, |member, _| {
+            gone.push(Member::from_slice(member));
+            gone.len() < most
+        });
+    }
+    if gone.is_empty() {
+        return;
+    }
     let owners = gone
         .iter()
         .filter_map(|member| share::owner_of_holder(member));
     let mut members = members_of(set, &owners.collect::<Vec<_>>());
     members.append(&mut gone);
     remove(set, &members);
-    next_expiry(set, now)
 }
 
 /// The token of an owner's grant.
@@ -325,25 +448,41 @@ fn members_of(set: &KeyView<'_>, owners: &[Owner<'_>]) -> Vec<Member> {
         .collect()
 }
 
+/// Like [`members_of`], but cheaper for one owner.
+fn members_of_one(set: &KeyView<'_>, owner: Owner<'_>) -> Vec<Member> {
+    let Some(token) = token_of(set, owner) else {
+        return Vec::new();
+    };
+    let mut found = members(set, of_token(token));
+    found.retain(|member| share::owner_of_grant(member) == Some(owner));
+    found
+}
+
 /// The request id stored with `owner`'s share, if any.
 pub(super) fn request_of_share(set: &KeyView<'_>, owner: Owner<'_>) -> Option<RequestIdBuf> {
-    members_of(set, &[owner])
+    members_of_one(set, owner)
         .iter()
         .find_map(|member| share::request_of(member, owner))
         .map(RequestIdBuf::from)
 }
 
 /// Adds or updates members, and updates the key's expiry.
-fn add(set: &mut Key<'_>, members: &[(i64, Member)]) {
+fn add(set: &mut Key<'_>, members: &[(f64, Member)]) {
     set.add_members(members);
     move_deadline(set);
 }
 
 /// Removes members, or deletes the whole key if no share would remain.
 fn remove(set: &mut Key<'_>, members: &[Member]) {
+    // A linear search is the faster one for a few members, but quadratic for the permits of a large share.
+    let index: Option<HashSet<&[u8]>> =
+        (members.len() > DROPPED_AT_ONCE).then(|| members.iter().map(Member::as_slice).collect());
     let mut has_others = false;
     set.walk(deadlines(), Side::Lowest, |member, _| {
-        has_others = !members.iter().any(|removed| removed.as_slice() == member);
+        has_others = !match &index {
+            Some(index) => index.contains(member),
+            None => members.iter().any(|removed| removed.as_slice() == member),
+        };
         !has_others
     });
     if has_others {

@@ -31,6 +31,9 @@ pub(crate) struct Lock {
     pub(crate) ttl: i64,
     /// Milliseconds since the lock was granted, if known. For a shared lock, this is the age of its newest share.
     pub(crate) age: Option<i64>,
+    /// The permits in use, if any holder has several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) permits: Option<i64>,
 }
 
 #[derive(Serialize)]
@@ -40,6 +43,9 @@ pub(crate) struct Holder {
     pub(crate) holds: i64,
     pub(crate) token: Option<i64>,
     pub(crate) ttl: i64,
+    /// `None` unless the holder has several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) permits: Option<i64>,
 }
 
 #[derive(Serialize)]
@@ -50,6 +56,9 @@ pub(crate) struct Waiter {
     pub(crate) client_id: Option<i64>,
     pub(crate) waited: i64,
     pub(crate) mode: String,
+    /// `None` unless the waiter wants several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) permits: Option<i64>,
 }
 
 #[derive(Serialize)]
@@ -82,6 +91,7 @@ impl Lock {
                 holds: number(holds).unwrap_or_default(),
                 token: field(grant, "token").and_then(number),
                 ttl: field(grant, "ttl").and_then(number).unwrap_or(-2),
+                permits: field(grant, "permits").and_then(number),
             })
             .collect();
         Self {
@@ -96,6 +106,7 @@ impl Lock {
             watches,
             ttl: number_of("ttl").unwrap_or(-2),
             age: number_of("age"),
+            permits: number_of("permits"),
         }
     }
 
@@ -121,6 +132,7 @@ pub(crate) fn waiters_of(queue: &Value) -> Vec<Waiter> {
             client_id: field(waiter, "client-id").and_then(number),
             waited: number_of(waiter, "waited"),
             mode: text_of(waiter, "mode"),
+            permits: field(waiter, "permits").and_then(number),
         })
         .collect()
 }

@@ -24,16 +24,16 @@ pub(crate) fn count(count: Option<impl Display>) -> String {
 
 /// Returns a lock's table row, with one cell for each of [`HEADINGS`].
 pub(crate) fn line(lock: &Lock) -> [String; 7] {
-    let holder = |holder: &Holder| match holder.holds {
-        1 => holder.owner.clone(),
-        holds => format!("{} x{holds}", holder.owner),
-    };
+    let holder = |holder: &Holder| times(&holder.owner, holder.permits.unwrap_or(holder.holds));
     let holding = usize::try_from(lock.holder_count).unwrap_or_default();
     let holders = names(
         lock.holders.iter().map(holder),
         holding.max(lock.holders.len()),
     );
-    let queue = lock.queue.iter().map(|waiter| waiter.owner.clone());
+    let queue = lock
+        .queue
+        .iter()
+        .map(|waiter| times(&waiter.owner, waiter.permits.unwrap_or(1)));
     [
         lock.key.clone(),
         mode(lock).to_owned(),
@@ -50,6 +50,14 @@ pub(crate) fn line(lock: &Lock) -> [String; 7] {
             _ => "yes".to_owned(),
         },
     ]
+}
+
+/// Appends a number of holds or permits to `text`, unless it is one.
+fn times(text: &str, count: i64) -> String {
+    match count {
+        1 => text.to_owned(),
+        _ => format!("{text} x{count}"),
+    }
 }
 
 /// Joins the first few names, and appends `+N` for the rest.
@@ -136,8 +144,9 @@ pub(crate) fn details(lock: &Lock) -> Vec<String> {
         format!("node     {}", lock.node),
         format!("mode     {}", mode(lock)),
         format!("holders  {}", lock.holder_count),
-        format!("waiters  {}", count(lock.waiters)),
     ];
+    lines.extend(lock.permits.map(|permits| format!("permits  {permits}")));
+    lines.push(format!("waiters  {}", count(lock.waiters)));
     lines.extend(lock.age.map(|age| format!("held     {}", duration(age))));
     if !lock.holders.is_empty() {
         let rows = lock.holders.iter().map(|holder| {
@@ -148,12 +157,14 @@ pub(crate) fn details(lock: &Lock) -> Vec<String> {
             [
                 token,
                 ttl(holder.ttl),
-                holder.holds.to_string(),
+                holder.permits.unwrap_or(holder.holds).to_string(),
                 holder.owner.clone(),
             ]
         });
         lines.push(String::new());
-        lines.extend(columns(["TOKEN", "TTL", "HOLDS", "HOLDER"], rows));
+        // A share is always one hold, so its permits can take that column.
+        let counted = lock.permits.map_or("HOLDS", |_| "PERMITS");
+        lines.extend(columns(["TOKEN", "TTL", counted, "HOLDER"], rows));
     }
     lines.extend(queue(lock));
     lines
@@ -168,7 +179,7 @@ pub(crate) fn queue(lock: &Lock) -> Vec<String> {
         let client = waiter.client_id.map(|id| id.to_string());
         [
             duration(waiter.waited),
-            waiter.mode.clone(),
+            times(&waiter.mode, waiter.permits.unwrap_or(1)),
             client.unwrap_or_else(|| "quorum".to_owned()),
             waiter.owner.clone(),
         ]

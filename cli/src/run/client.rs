@@ -92,7 +92,12 @@ pub(super) async fn probe(target: &Target, options: &Options) -> Result<Probe> {
     request
         .arg((&options.key, "*", 1))
         .arg(options.shared.then_some("SHARED"))
-        .arg(options.limit.map(|limit| ("LIMIT", limit)));
+        .arg(options.limit.map(|limit| ("LIMIT", limit)))
+        .arg(
+            options
+                .several_permits()
+                .map(|permits| ("PERMITS", permits)),
+        );
     let key = options.key.clone();
     let send = move |target: &Target| {
         let mut server = target.connect_as_job()?;

@@ -31,6 +31,7 @@ use tokio::runtime;
 use tokio::time::timeout_at;
 
 pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
+    options.check_permits()?;
     let timing = options.timing()?;
     let runtime = runtime::Builder::new_current_thread()
         .enable_all()

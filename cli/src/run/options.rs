@@ -14,6 +14,9 @@ use std::{env, fs};
 /// The default for `--ttl`. It equals the client library's default.
 const DEFAULT_TTL: Duration = Duration::from_secs(30);
 
+/// The most permits that the module grants at once.
+const MAX_PERMITS: i64 = 1_000;
+
 #[derive(Args)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct Options {
@@ -47,10 +50,14 @@ pub(crate) struct Options {
     /// Accepted for compatibility with flock. The job never inherits the connection
     #[arg(short = 'o', long = "close")]
     _close: bool,
-    /// Share the lock among this many jobs at most
+    /// Share the lock among this many jobs at most, or with --permits, this many permits
     #[arg(long, value_name = "N", group = "mode", conflicts_with = "quorum",
           value_parser = clap::value_parser!(u32).range(1..))]
     pub(super) limit: Option<u32>,
+    /// Take this many of the permits of --limit, all or none
+    #[arg(long, value_name = "K", requires = "limit", conflicts_with_all = ["shared", "exclusive", "quorum"],
+          value_parser = clap::value_parser!(u32).range(1..=MAX_PERMITS))]
+    permits: Option<u32>,
     /// The exit status if the lock is busy
     #[arg(short = 'E', long, value_name = "STATUS", default_value_t = status::BUSY)]
     pub(super) conflict_exit_code: u8,
@@ -111,6 +118,18 @@ impl Options {
         Ok(())
     }
 
+    /// Returns `--permits` if it is more than one. One permit needs no `PERMITS`, so it works with every module.
+    pub(super) fn several_permits(&self) -> Option<u32> {
+        self.permits.filter(|permits| *permits > 1)
+    }
+
+    pub(super) fn check_permits(&self) -> Result<(), Failure> {
+        if self.permits > self.limit {
+            return Err(Failure::usage("--permits must not exceed --limit"));
+        }
+        Ok(())
+    }
+
     /// The program and its arguments.
     pub(super) fn job(&self) -> Vec<OsString> {
         let Some(script) = &self.script else {
@@ -161,7 +180,7 @@ impl Options {
             lock = lock.hold_at_most(at_most);
         }
         match self.limit {
-            Some(limit) => lock.limit(limit),
+            Some(limit) => lock.limit(limit).permits(self.permits.unwrap_or(1)),
             None if self.shared => lock.shared(),
             None => lock,
         }

@@ -38,6 +38,27 @@ on_servers! {
         redis_lock(&server, "release --token 1").arg(OsStr::from_bytes(EVIL)).fails(1, EVIL_SHOWN);
     }
 
+    fn permits_are_counted_and_released_together(flavour) {
+        let server = Server::start(flavour);
+        server.call("LOCK.ACQUIRE gpus bob 500000 LIMIT 8");
+        assert!(!redis_lock(&server, "show gpus --json").succeeds().contains("permits"));
+        let token = server.call("LOCK.ACQUIRE gpus alice 600000 LIMIT 8 PERMITS 5").as_int();
+        server.call("LOCK.ACQUIRE gpus carol 600000 LIMIT 8 PERMITS 4 QUEUE 60000 REQID r");
+
+        let text = redis_lock(&server, "show gpus").succeeds();
+        for line in [&["holders  2"][..], &["permits  6"], &["PERMITS"], &["  5  ", "alice"], &["limit x4", "carol"]] {
+            assert!(has_line(&text, line), "{text}");
+        }
+        let json = redis_lock(&server, "show gpus --json").json(0);
+        assert_eq!([&json["permits"], &json["holders"][1]["permits"], &json["queue"][0]["permits"]], [6, 5, 4]);
+        for command in ["list", "top --once"] {
+            let text = redis_lock(&server, command).succeeds();
+            assert!(has_line(&text, &["gpus", "bob, alice x5", "1: carol x4"]), "{text}");
+        }
+        redis_lock(&server, &format!("release gpus --token {token}")).succeeds();
+        assert_eq!(redis_lock(&server, "show gpus --json").json(0)["permits"], 5);
+    }
+
     fn a_quorums_waiters_show_on_a_node_and_through_a_separate_coordinator(flavour) needs(own_config) {
         let mut quorum = Quorum::start(flavour, 3);
         let separate = Server::build(flavour).coordinator_only();

@@ -144,6 +144,12 @@ on_servers! {
             ("--limit 0", "--limit"),
             ("--limit 2 -s", "cannot be used with"),
             ("--limit 2 --quorum", "cannot be used with"),
+            ("--permits 2", "--limit"),
+            ("--permits 2 -s", "cannot be used with"),
+            ("--permits 2 --quorum", "cannot be used with"),
+            ("--limit 2 --permits 0", "--permits"),
+            ("--limit 2 --permits 3", "--permits must not exceed --limit"),
+            ("--limit 2000 --permits 1001", "1..=1000"),
             ("-E 256", "256"),
             ("--cert cert.pem", "--key"),
             ("--cacert missing.pem", "missing.pem"),
@@ -191,6 +197,19 @@ on_servers! {
         for (mode, status) in [("--limit 2", 75), ("-x", 75), ("--limit 3", 0), ("-s", 0)] {
             redis_lock(&server, &format!("run -n {mode} job -- true")).exits(status);
         }
+    }
+
+    fn a_job_takes_all_its_permits_or_none(flavour) {
+        let server = Server::start(flavour);
+        let mut holder = Wrapper::holding(&mut redis_lock(&server, "run --limit 5 --permits 3 job --"));
+        for (permits, status) in [(3, 75), (2, 0), (1, 0)] {
+            redis_lock(&server, &format!("run -n --limit 5 --permits {permits} job -- true")).exits(status);
+        }
+        let mut waiter = Wrapper::start(&mut redis_lock(&server, "run --limit 5 --permits 5 job --"), "exit 3");
+        wait_for_waiters(&server, "job", 1);
+        assert_eq!(holder.finish(), Some(0));
+        assert_eq!(waiter.status(), Some(3));
+        assert_eq!(server.dbsize(), 0);
     }
 
     /// A job with `--ttl 1h` runs normally after waiting in the queue. A lock granted from the queue can start with a

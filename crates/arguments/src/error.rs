@@ -1,5 +1,7 @@
 //! Errors in command arguments.
 
+use lock::permits::MAX_PERMITS;
+
 /// An invalid argument. The `Display` text is the error reply, and starts with the error code.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -29,6 +31,12 @@ pub enum Error {
     WithoutRequest(&'static str),
     #[error("ERR {0} and {1} can't be given together")]
     NotTogether(&'static str, &'static str),
+    #[error("ERR PERMITS needs LIMIT")]
+    PermitsWithoutLimit,
+    #[error("ERR PERMITS is greater than LIMIT")]
+    PermitsOverLimit,
+    #[error("ERR PERMITS is greater than {MAX_PERMITS}")]
+    PermitsOverMax,
     #[error("ERR NOTIFY needs QUEUE")]
     NotifyWithoutQueue,
     #[error("ERR invalid PLACE, expected keep:since:id")]

@@ -19,6 +19,7 @@ pub use error::{Error, Printable};
 use lock::engine::{Timeout, Wait};
 use lock::fence::Token;
 use lock::lease::{MAX_TTL_MS, Ttl};
+use lock::permits::Permits;
 use lock::record::{MAX_OWNER_LEN, MAX_REQUEST_LEN, Owner, RequestId};
 use lock::rules::Mode;
 use std::collections::HashSet;
@@ -155,7 +156,7 @@ pub struct Options<'a> {
     pub count: Option<usize>,
     /// `KEY`: restricts a listing to this key.
     pub key: Option<&'a [u8]>,
-    /// The mode that `SHARED` or `LIMIT` stands for.
+    /// The mode that `SHARED`, or `LIMIT` and `PERMITS`, stand for.
     pub shared: Option<Mode>,
     /// `QUEUE`: how long to keep the request's place in the queue. With 0, the request gives up its place.
     pub keep_ms: Option<u64>,
@@ -182,6 +183,7 @@ pub enum Word {
     Key,
     Limit,
     Notify,
+    Permits,
     Place,
     Queue,
     Request,
@@ -210,6 +212,7 @@ impl Word {
             Self::Key => "KEY",
             Self::Limit => "LIMIT",
             Self::Notify => "NOTIFY",
+            Self::Permits => "PERMITS",
             Self::Place => "PLACE",
             Self::Queue => "QUEUE",
             Self::Request => "REQID",
@@ -240,6 +243,7 @@ impl<'a> Options<'a> {
     ) -> Result<Self, Error> {
         let mut options = Self::default();
         let mut limit = None;
+        let mut permits = None;
         let mut is_shared = false;
         while let Some(arg) = args.next() {
             let arg: &[u8] = arg.into();
@@ -273,6 +277,7 @@ impl<'a> Options<'a> {
                     options.request.replace(id).is_some()
                 }
                 Word::Limit => limit.replace(limit_of(value()?)?).is_some(),
+                Word::Permits => permits.replace(permits_of(value()?)?).is_some(),
                 Word::Shared => std::mem::replace(&mut is_shared, true),
                 Word::Watchdog => std::mem::replace(&mut options.watchdog, true),
                 Word::Token => options.token.replace(token(value()?, "TOKEN")?).is_some(),
@@ -287,7 +292,13 @@ impl<'a> Options<'a> {
         if options.channel.is_some() && options.keep_ms.is_none() {
             return Err(Error::NotifyWithoutQueue);
         }
-        options.shared = (is_shared || limit.is_some()).then_some(Mode::Shared { limit });
+        if let Some(permits) = permits
+            && u32::from(permits.get()) > limit.ok_or(Error::PermitsWithoutLimit)?.get()
+        {
+            return Err(Error::PermitsOverLimit);
+        }
+        let permits = permits.unwrap_or(Permits::ONE);
+        options.shared = (is_shared || limit.is_some()).then_some(Mode::Shared { limit, permits });
         Ok(options)
     }
 }
@@ -360,6 +371,10 @@ fn limit_of(bytes: &[u8]) -> Result<NonZeroU32, Error> {
         .ok()
         .and_then(NonZeroU32::new)
         .ok_or(Error::NotAnInteger("LIMIT"))
+}
+
+fn permits_of(bytes: &[u8]) -> Result<Permits, Error> {
+    Permits::new(positive(bytes, "PERMITS")?.unsigned_abs()).ok_or(Error::PermitsOverMax)
 }
 
 /// Parses a fencing token. `name` identifies the argument in errors.

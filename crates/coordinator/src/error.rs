@@ -17,6 +17,8 @@ pub(crate) enum Error {
     Subscribed,
     #[error("ERR LIMIT is not supported on a quorum")]
     Limit,
+    #[error("ERR LIMIT and PERMITS are not supported on a quorum")]
+    Permits,
     #[error(
         "ERR ttl is too short for a quorum: it must exceed the allowance for clock drift; ttl is in milliseconds"
     )]

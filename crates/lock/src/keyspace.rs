@@ -105,6 +105,9 @@ pub trait Keyspace {
     /// another cluster node; [`redirection`](Self::redirection) detects that case.
     fn accepts_writes(&mut self, lock: Lock<'_>) -> bool;
 
+    /// Whether the server has reached `maxmemory`, and cannot make room by evicting keys.
+    fn is_out_of_memory(&mut self, lock: Lock<'_>) -> bool;
+
     /// Returns the cluster redirection for a lock that another node now serves.
     fn redirection(&mut self, lock: Lock<'_>) -> Option<Refusal>;
 

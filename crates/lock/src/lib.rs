@@ -33,6 +33,7 @@ pub mod models;
 pub mod monitor;
 pub mod name;
 mod owners;
+pub mod permits;
 pub mod queue;
 pub mod quiet;
 pub mod record;

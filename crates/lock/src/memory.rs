@@ -4,6 +4,7 @@ use super::fence::Token;
 use super::keyspace::{Keyspace, LockEvent};
 use super::lease::Deadline;
 use super::name::Lock;
+use super::permits::Permits;
 use super::record::{Owner, OwnerBuf, RequestId, RequestIdBuf};
 use super::refusal::Refusal;
 use super::rules::{Hold, LockState, Put, Requester, Share, Shares, Write};
@@ -26,6 +27,7 @@ pub struct ShareRow {
     token: Token,
     request: Option<RequestIdBuf>,
     deadline: Deadline,
+    permits: Permits,
 }
 
 /// An in-memory keyspace that records its side effects for tests to inspect.
@@ -38,6 +40,7 @@ pub struct Memory {
     pub published: Vec<(Vec<u8>, Vec<u8>)>,
     pub disconnected: Vec<ClientId>,
     pub refuses_writes: bool,
+    pub is_out_of_memory: bool,
     pub has_append_only_file: bool,
     /// Makes every ACL check on a lock fail.
     pub permits_nobody: bool,
@@ -96,10 +99,13 @@ impl Keyspace for Memory {
             own: own.map(|row| Share {
                 token: Some(row.token),
                 deadline: row.deadline,
+                permits: row.permits,
                 is_repeated: requester.request.is_some()
                     && row.request.as_ref().map(RequestIdBuf::as_request) == requester.request,
             }),
-            count: requester.counts.then_some(rows.len()),
+            count: requester
+                .counts
+                .then(|| rows.iter().map(|row| usize::from(row.permits.get())).sum()),
             next_expiry,
             highest: rows.iter().map(|row| row.token).max(),
         }))
@@ -142,12 +148,13 @@ impl Keyspace for Memory {
         assert!(last < Some(token), "the tokens of a lock rise");
         match write {
             Write::Record(put) => self.put(lock, put),
-            Write::Share(deadline) => {
+            Write::Share(deadline, permits) => {
                 let row = ShareRow {
                     owner: OwnerBuf::from(owner),
                     token,
                     request: request.map(RequestIdBuf::from),
                     deadline: *deadline,
+                    permits: *permits,
                 };
                 match self.get(lock) {
                     Some(Value::Shares(rows)) => {
@@ -213,6 +220,10 @@ impl Keyspace for Memory {
 
     fn accepts_writes(&mut self, _lock: Lock<'_>) -> bool {
         !self.refuses_writes
+    }
+
+    fn is_out_of_memory(&mut self, _lock: Lock<'_>) -> bool {
+        self.is_out_of_memory
     }
 
     fn redirection(&mut self, _lock: Lock<'_>) -> Option<Refusal> {

@@ -1,5 +1,7 @@
 //! The errors with which the engine refuses a request.
 
+use crate::permits::Permits;
+
 /// An engine error. The `Display` text is the error reply, and starts with the code that clients match.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
@@ -7,6 +9,9 @@ pub enum Refusal {
     WrongType,
     #[error("ERR owner has re-entered this lock too many times")]
     TooManyHolds,
+    /// A retry asks for another number of permits than its original, whose number is the value.
+    #[error("ERR PERMITS differs from the first request with this REQID, which asked for {0}")]
+    OtherPermits(Permits),
     #[error("ERR no token is left, the clock of this server is too far ahead")]
     NoTokenLeft,
     #[error("DEADLOCK {0}")]

@@ -6,22 +6,29 @@
 //! o:<owner>                   deadline   when the owner's share expires, in Unix milliseconds
 //! t:<owner>                   -token     the share's fencing token
 //! r:<id length>:<id>:<owner>  -token     the id of the request that acquired the share, if it had one
+//! p:<token>:<index>           deadline   one permit of a share that has several, counting from 0
 //! ```
 //!
 //! Deadlines have positive scores, tokens have negative scores, and the marker's score is zero. So a range query by
 //! score finds the expired shares, or the members with a given token, in O(log n). An owner has at most one share, and
 //! the key expires at the latest deadline.
 //!
+//! Every permit in use is exactly one member with a deadline, so counting that range counts the permits. If a share has
+//! several, the score of its `o:<owner>` is therefore not a deadline but a [`Summary`].
+//!
 //! `lk1s` names the version of this layout. A set without it is not a lock, and is never modified.
 
 use super::fence::Token;
 use super::lease::Deadline;
+use super::permits::{MAX_PERMITS, Permits};
 use super::record::{Encoded, Owner, RequestId};
 
 /// The member that marks a sorted set as a lock. Its score is 0.
 pub const MARK: &[u8] = b"lk1s";
 
 const HOLDER: &[u8] = b"o:";
+/// Sorts after `HOLDER`, so the permits come last among the members with one deadline.
+const PERMIT: &[u8] = b"p:";
 const TOKEN: &[u8] = b"t:";
 const REQUEST: &[u8] = b"r:";
 
@@ -32,9 +39,66 @@ pub const MAX_DEADLINE: Deadline = Deadline((1 << 53) - 1);
 /// An encoded member of the sorted set.
 pub type Member = Encoded;
 
-/// The member whose score is the owner's deadline.
+/// The member whose score is the owner's deadline, or its [`Summary`].
 pub fn holder(owner: Owner<'_>) -> Member {
     join(HOLDER, owner)
+}
+
+/// One permit of the share with `token`, which has several.
+pub fn permit(token: Token, index: u16) -> Member {
+    let mut digits = itoa::Buffer::new();
+    let mut member = Member::from_slice(PERMIT);
+    member.extend_from_slice(digits.format(token.get()).as_bytes());
+    member.push(b':');
+    member.extend_from_slice(digits.format(index).as_bytes());
+    member
+}
+
+/// Whether this is a `p:` member.
+pub fn is_permit(member: &[u8]) -> bool {
+    member.starts_with(PERMIT)
+}
+
+/// The deadline and size of a share with several permits, stored as the score of its `o:<owner>`:
+/// `(deadline * 1000 + permits - 1) * 2^53`.
+///
+/// That is above every deadline, where a module that predates `PERMITS` ignores it. Such a module counts the permits
+/// until they expire, but finds no share to renew or release. Otherwise it would renew one permit of several, and grant
+/// the others a second time.
+///
+/// Summaries sort by deadline, so the expired ones are a range of scores too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Summary {
+    /// Capped in the year 2255, when tokens run out too. The permits have the exact deadline.
+    pub deadline: Deadline,
+    pub permits: Permits,
+}
+
+impl Summary {
+    /// A power of two, so that multiplying by it is exact.
+    const SCALE: f64 = 9_007_199_254_740_992.0;
+    const PER_MILLISECOND: i64 = MAX_PERMITS as i64;
+    const LATEST: i64 = MAX_DEADLINE.0 / Self::PER_MILLISECOND - 1;
+
+    pub fn score(self) -> f64 {
+        let at = self.deadline.0.clamp(1, Self::LATEST);
+        exact(at * Self::PER_MILLISECOND + i64::from(self.permits.get() - 1)) * Self::SCALE
+    }
+
+    /// `None` unless [`score`](Self::score) returns this score for a share with several permits.
+    pub fn of_score(score: f64) -> Option<Self> {
+        let value = whole(score / Self::SCALE).filter(|value| *value >= Self::PER_MILLISECOND)?;
+        let permits = Permits::new((value % Self::PER_MILLISECOND).unsigned_abs() + 1)?;
+        permits.are_several().then_some(Self {
+            deadline: Deadline(value / Self::PER_MILLISECOND),
+            permits,
+        })
+    }
+
+    /// The score that is above the summaries with a deadline before `at`, and below all others.
+    pub fn boundary(at: Deadline) -> f64 {
+        exact(at.0.clamp(1, Self::LATEST + 1) * Self::PER_MILLISECOND) * Self::SCALE
+    }
 }
 
 /// The member whose score is the owner's token, negated.
@@ -139,6 +203,7 @@ mod tests {
     fn members_read_as_documented() {
         assert_eq!(holder(owner(b"a")).as_slice(), b"o:a");
         assert_eq!(token(owner(b"a")).as_slice(), b"t:a");
+        assert_eq!(permit(Token::MIN, 12).as_slice(), b"p:1:12");
         let id = RequestId::new(b"r:1").expect("in range");
         assert_eq!(request(id, owner(b"a:\0")).as_slice(), b"r:3:r:1:a:\0");
     }
@@ -225,6 +290,7 @@ mod tests {
         ] {
             assert_eq!(deadline_of_score(score), None, "{score}");
             assert_eq!(token_of_score(score), None, "{score}");
+            assert_eq!(Summary::of_score(score), None, "{score}");
         }
         assert_eq!(deadline_of_score(-7.0), None);
         assert_eq!(deadline_of_score(exact(MAX_DEADLINE.0) + 1.0), None);
@@ -242,6 +308,22 @@ mod tests {
             prop_assert_eq!(deadline_of_score(exact(number)), Some(Deadline(number)));
         }
 
+        /// A summary is neither a deadline nor a token, and sorts by its deadline.
+        #[test]
+        fn a_summary_is_exact(at in 1..=Summary::LATEST, permits in 2..=1_000_u64) {
+            let permits = Permits::new(permits).expect("in range");
+            let summary = Summary { deadline: Deadline(at), permits };
+            let score = summary.score();
+            prop_assert_eq!(Summary::of_score(score), Some(summary));
+            prop_assert_eq!((deadline_of_score(score), token_of_score(score)), (None, None));
+            prop_assert!(Summary::boundary(Deadline(at)) < score);
+            prop_assert!(score < Summary::boundary(Deadline(at + 1)));
+            prop_assert_eq!(Summary::of_score(exact(at)), None);
+            let latest = Summary { deadline: MAX_DEADLINE, permits }.score();
+            prop_assert_eq!(Summary::of_score(latest).map(|latest| latest.permits), Some(permits));
+            prop_assert!(score <= latest && latest < Summary::boundary(MAX_DEADLINE));
+        }
+
         /// Members of different kinds never collide, nor do `r:` members with different owners or request ids.
         #[test]
         fn members_are_told_apart(
@@ -255,6 +337,7 @@ mod tests {
                 holder(owner(&a)),
                 token(owner(&a)),
                 request(request_id(&id_a), owner(&a)),
+                permit(Token::MIN, 0),
                 Member::from_slice(MARK),
             ];
             for (i, one) in members.iter().enumerate() {

@@ -504,6 +504,7 @@ mod tests {
         let outcome = |token: u64, deadline: i64| {
             let state = LockState::Shared(Shares {
                 own: Some(Share {
+                    permits: crate::permits::Permits::ONE,
                     token: Token::new(token),
                     deadline: Deadline(deadline),
                     is_repeated: false,

@@ -33,6 +33,15 @@ impl Reply {
         Self::Map(fields.map(|(name, value)| (Self::Word(name), value)).into())
     }
 
+    /// Appends a field to a map. Any other reply is returned unchanged.
+    #[must_use]
+    pub fn with_field(mut self, name: &'static str, value: Self) -> Self {
+        if let Self::Map(fields) = &mut self {
+            fields.push((Self::Word(name), value));
+        }
+        self
+    }
+
     /// An integer reply, saturating at `i64::MAX`.
     pub fn count(number: usize) -> Self {
         Self::Integer(i64::try_from(number).unwrap_or(i64::MAX))

@@ -41,9 +41,9 @@ pub const COMMANDS: &[Described] = &[
     Described {
         name: "LOCK.ACQUIRE",
         summary: "Acquires a lock, optionally waiting for it; times are in milliseconds",
-        complexity: "O(1), or O(log N) for a share, N being the number of holders",
+        complexity: "O(1), or O(K log N) for a share of K permits, N being the number of permits in use",
         syntax: "key owner ttl [BLOCK timeout] [QUEUE keep] [NOTIFY channel] \
-                 [SHARED | LIMIT n] [WATCHDOG] [REQID id]",
+                 [SHARED | LIMIT n] [PERMITS count] [WATCHDOG] [REQID id]",
         args: &[KEY, OWNER, TTL, BLOCK, QUEUE, NOTIFY, MODE, WATCHDOG, REQID],
         arity: -4,
         flags: "write module blocking fast",
@@ -69,7 +69,7 @@ pub const COMMANDS: &[Described] = &[
     Described {
         name: "LOCK.RELEASE",
         summary: "Releases a lock; a re-entered lock needs one release per acquire",
-        complexity: "O(1), or O(log N) for a share, N being the number of holders",
+        complexity: "O(1), or O(K log N) for a share of K permits, N being the number of permits in use",
         syntax: "key owner [TOKEN token] [REQID id]",
         args: &[KEY, OWNER, TOKEN, REQID],
         arity: -3,
@@ -81,7 +81,7 @@ pub const COMMANDS: &[Described] = &[
     Described {
         name: "LOCK.RENEW",
         summary: "Renews a lock by resetting its TTL; ttl is in milliseconds",
-        complexity: "O(1), or O(log N) for a share, N being the number of holders",
+        complexity: "O(1), or O(K log N) for a share of K permits, N being the number of permits in use",
         syntax: "key owner ttl [TOKEN token] [WATCHDOG]",
         args: &[KEY, OWNER, TTL, TOKEN, WATCHDOG],
         arity: -4,
@@ -218,7 +218,7 @@ pub const COMMANDS: &[Described] = &[
     Described {
         name: "LOCK.INFO",
         summary: "Shows a lock's owners, hold count, TTL and token",
-        complexity: "O(N) where N is the number of holders shown",
+        complexity: "O(N) where N is the number of holders shown, plus those with several permits",
         syntax: "key [COUNT count] [TOKEN token]",
         args: &[KEY, COUNT, TOKEN],
         arity: -2,

@@ -11,6 +11,19 @@ pub fn share(server: &Server, owner: &str) -> i64 {
     server.call(request).as_int()
 }
 
+/// Asks for `permits` of the semaphore `k` with a long lease, without waiting.
+pub fn try_permits(server: &Server, owner: &str, limit: i64, permits: i64) -> Reply {
+    server.call(format!(
+        "LOCK.ACQUIRE k {owner} {LONG} LIMIT {limit} PERMITS {permits}"
+    ))
+}
+
+/// Like [`try_permits`], but asserts the grant and returns its token.
+#[track_caller]
+pub fn take_permits(server: &Server, owner: &str, limit: i64, permits: i64) -> i64 {
+    try_permits(server, owner, limit, permits).as_int()
+}
+
 /// The owners of a lock according to `LOCK.INFO`, sorted.
 pub fn holders(server: &Server, key: impl ToWord) -> Vec<Vec<u8>> {
     let info = server.call(("LOCK.INFO", key));
@@ -54,4 +67,17 @@ pub fn assert_expires_with_the_last(server: &Server) {
 pub fn outwait(ttl: i64) {
     let begun = unix_millis();
     wait_until("leases to expire", || unix_millis() > begun + ttl);
+}
+
+/// The permits of an entry of `LOCK.QUEUE`, or of the `grants` of `LOCK.INFO`. The field comes last, and only if there
+/// are several.
+pub fn permits_of(entry: &Reply) -> i64 {
+    let last = match entry {
+        Reply::Map(fields) => fields.last().map(|(name, value)| (name, value)),
+        flat => flat.items().last_chunk().map(|[name, value]| (name, value)),
+    };
+    match last {
+        Some((name, permits)) if *name == "permits" => permits.as_int(),
+        _ => 1,
+    }
 }

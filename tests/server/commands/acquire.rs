@@ -690,7 +690,7 @@ on_every_server! {
         let server = Server::start(flavour);
         let mut expected = vec![
             "LOCK.ACQUIRE key owner ttl [BLOCK timeout] [QUEUE keep] [NOTIFY channel] \
-             [SHARED | LIMIT n] [WATCHDOG] [REQID id]",
+             [SHARED | LIMIT n] [PERMITS count] [WATCHDOG] [REQID id]",
             "LOCK.RACQUIRE key owner ttl [BLOCK timeout] [QUEUE keep] [NOTIFY channel] \
              [WATCHDOG] [REQID id] [TOKEN token]",
             "LOCK.RELEASE key owner [TOKEN token] [REQID id]",

@@ -257,7 +257,7 @@ on_every_server! {
         }
         let typed = "LOCK.ACQUIRE lock:1 me ";
         cli.press(typed);
-        cli.wait_for(&hinted(typed, "ttl [BLOCK timeout] [QUEUE keep] [NOTIFY channel] [SHARED|LIMIT n] [WATCHDOG] [REQID id]"));
+        cli.wait_for(&hinted(typed, "ttl [BLOCK timeout] [QUEUE keep] [NOTIFY channel] [SHARED|LIMIT n] [PERMITS count] [WATCHDOG] [REQID id]"));
         assert_eq!(server.dbsize(), 0);
     }
 }

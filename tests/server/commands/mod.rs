@@ -7,4 +7,5 @@ mod guard;
 mod guard_modules;
 mod metadata;
 mod multi_key;
+mod permits;
 mod shared;

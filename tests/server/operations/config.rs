@@ -9,6 +9,7 @@ use std::{env, fs, thread};
 
 use redis::{Cmd, FromRedisValue, cmd};
 
+use testkit::sharing::{permits_of, take_permits};
 use testkit::{
     Flavour, Server, Stopped, deadline, module_path, on_every_server, wait_at_most, wait_for,
     wait_until,
@@ -132,6 +133,28 @@ fn upgrade(
     let primary = primary.restart();
     wait_until("the old primary to follow", || primary.is_linked());
     [replica, primary]
+}
+
+/// Checks a server that has just taken over the semaphore `k`, of which `a` holds 3 permits with `token` and `b` holds
+/// one. It must count all four. If its module predates `PERMITS`, it must also tell `a` that its share is lost.
+fn check_inherited_permits(server: &Server, token: i64) {
+    let ask = |owner| server.call(("LOCK.ACQUIRE", "k", owner, 600_000, "LIMIT", 5));
+    assert!(ask("c").as_int() > 0);
+    let knows_permits =
+        format!("{:?}", server.call("COMMAND DOCS LOCK.ACQUIRE")).contains("PERMITS");
+    let held = i64::from(knows_permits);
+    assert_eq!(
+        server.call(("LOCK.RENEW", "k", "a", 600_000, "TOKEN", token)),
+        held
+    );
+    let guarded = server.call(("LOCK.GUARD", "k", token, "EXISTS", "k"));
+    assert_eq!(guarded.error_code(), (!knows_permits).then_some("NOTHELD"));
+    assert_eq!(server.call("LOCK.RENEW k b 600000"), 1);
+    assert!(ask("d").is_nil() && ask("a").is_nil());
+    assert_eq!(server.call("LOCK.RELEASE k a"), held);
+    assert_eq!(ask("d").is_nil(), !knows_permits);
+    server.call("LOCK.RELEASE k d");
+    assert_eq!(server.call("LOCK.RELEASE k c"), 1);
 }
 
 on_every_server! {
@@ -285,6 +308,43 @@ on_every_server! {
             }
             [primary, replica]
         });
+    }
+
+    /// An earlier release takes over while several permits are held: once as a promoted replica, and once by a restart
+    /// of the primary.
+    fn upgrades_and_roll_backs_exceed_no_limit(flavour) needs(own_config) {
+        let dir = tempfile::tempdir().unwrap();
+        let libraries = ["primary", "replica"].map(|name| dir.path().join(name));
+        install(&module_path(), &libraries[0]);
+        install(&version_before(), &libraries[1]);
+        let build = |library: &Path| {
+            Server::build(flavour)
+                .without_module()
+                .without_follower()
+                .config("loadmodule", library.to_str().unwrap())
+        };
+        let primary = build(&libraries[0]).aof().start();
+        let replica = build(&libraries[1]).replica_of(&primary).start();
+        let token = primary.call("LOCK.ACQUIRE k a 600000 LIMIT 5 PERMITS 3 REQID r").as_int();
+        take_permits(&primary, "b", 5, 1);
+        assert_eq!(permits_of(&primary.call("LOCK.INFO k")), 4);
+        for request in ["b 600000 LIMIT 50", "a 1500 LIMIT 50 PERMITS 49"] {
+            assert!(primary.call(format!("LOCK.ACQUIRE brief {request}")).as_int() > 0);
+        }
+        replica.wait_in_sync_with(&primary);
+        assert_eq!(replica.call("REPLICAOF NO ONE"), "OK");
+        install(&version_before(), &libraries[0]);
+        let primary = primary.restart();
+        for server in [&replica, &primary] {
+            check_inherited_permits(server, token);
+            // The permits are free again when their lease ends.
+            let mut waiter = server.raw();
+            assert!(waiter.call("LOCK.ACQUIRE brief c 600000 LIMIT 2 BLOCK 0").as_int() > 0);
+            for owner in ["b", "c"] {
+                assert_eq!(server.call(("LOCK.RELEASE", "brief", owner)), 1);
+            }
+            assert_eq!(server.call("EXISTS brief"), 0);
+        }
     }
 
     /// A server starts with the settings of the Docker images. Only the address, directory and module path are replaced

@@ -6,6 +6,7 @@ mod deadlock;
 mod disconnects;
 mod grant_messages;
 mod kept_places;
+mod permits;
 mod shared;
 mod unblockable;
 mod wakeups;

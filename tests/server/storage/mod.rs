@@ -3,5 +3,6 @@
 mod effects;
 mod foreign_keys;
 mod full_server;
+mod permits;
 mod replicas;
 mod shared_effects;

@@ -124,6 +124,21 @@ on_every_server! {
         assert!(keys.items().is_empty(), "{keys:?}");
     }
 
+    fn several_permits_move_with_their_key(flavour) {
+        let (source, target) = two_nodes(flavour);
+        let ask = |owner, permits| format!("LOCK.ACQUIRE {{t}}k {owner} 600000 LIMIT 5 PERMITS {permits}");
+        let token = source.call(ask("a", 3)).as_int();
+        let mut waiter = source.raw();
+        waiter.send(ask("b", 3) + " BLOCK 0");
+        source.wait_for_blocked(1);
+        migrate(&source, &target, "{t}k");
+        assert_eq!(waiter.read().error_code(), Some("ASK"));
+        assert!(asking(&target, &ask("b", 3)).is_nil());
+        assert!(asking(&target, &ask("b", 2)).as_int() > 0);
+        assert_eq!(asking(&target, &format!("LOCK.RELEASE {{t}}k a TOKEN {token}")), 1);
+        assert!(asking(&target, &ask("c", 3)).as_int() > 0);
+    }
+
     fn everybody_who_depends_on_a_lock_hears_that_it_moved(flavour) {
         let (source, target) = two_nodes(flavour);
         assert_eq!(target.call("CONFIG SET cluster-announce-hostname localhost"), "OK");

@@ -32,7 +32,7 @@ use super::history::{Break, History, Kind, Leap, MS, Mode, NEVER, Op, Outcome};
 pub(super) enum Rule {
     /// A lock was granted while a conflicting hold definitely existed.
     Overlap,
-    /// A request with `LIMIT` was granted although the lock definitely had at least that many holders already.
+    /// A request with `LIMIT` was granted although too many permits were definitely in use already.
     OverLimit,
     /// A token did not increase, or changed during a hold.
     Token,
@@ -449,7 +449,8 @@ impl Checker<'_> {
                 let surely = sharing
                     .iter()
                     .filter(|other| other.op.returned <= hold.op.sent);
-                if matches!(hold.mode, Mode::Limit(limit) if surely.clone().count() >= limit) {
+                let in_use: usize = surely.clone().map(|other| other.mode.permits()).sum();
+                if matches!(hold.mode, Mode::Limit(limit, permits) if in_use + permits > limit) {
                     let mut ops: Vec<Op> = surely.map(|other| other.op).collect();
                     ops.push(hold.op);
                     self.wrong(Rule::OverLimit, &ops);

@@ -333,7 +333,8 @@ impl<'a> Driver<'a> {
         let mode = match self.random.below(5) {
             _ if key < FIRST_SHARED => Mode::Exclusive,
             0..2 => Mode::Shared,
-            2..4 => Mode::Limit(LIMIT),
+            2 => Mode::Limit(LIMIT, 1),
+            3 => Mode::Limit(LIMIT, 1 + self.random.below(LIMIT)),
             _ => Mode::Exclusive,
         };
         let is_reentrant = mode == Mode::Exclusive && self.random.chance(50);
@@ -360,7 +361,7 @@ impl<'a> Driver<'a> {
         // Deadlock detection misses cycles that involve a wait for a `LIMIT` permit, or that span cluster nodes. So a
         // request that could be part of such a cycle needs a timeout.
         let is_bounded =
-            matches!(mode, Mode::Limit(_)) || self.manners.is_cluster && !client.holds.is_empty();
+            matches!(mode, Mode::Limit(..)) || self.manners.is_cluster && !client.holds.is_empty();
         let ttl = self.ttl();
         let block = match self.block() {
             Some(0) if is_bounded => Some(self.random.brief().unsigned_abs()),
@@ -719,8 +720,8 @@ fn lock_request(key: usize, kind: Kind, owner: &str, token: i64) -> (Request, St
             match mode {
                 Mode::Exclusive => {}
                 Mode::Shared => text.push_str(" SHARED"),
-                Mode::Limit(limit) => {
-                    let _ = write!(text, " LIMIT {limit}");
+                Mode::Limit(limit, permits) => {
+                    let _ = write!(text, " LIMIT {limit} PERMITS {permits}");
                 }
             }
             text

@@ -31,8 +31,17 @@ pub(super) const NEVER: u64 = u64::MAX;
 pub(super) enum Mode {
     Exclusive,
     Shared,
-    /// Shared, and granted only while the lock has fewer than this many holders.
-    Limit(usize),
+    /// Shared, with a `LIMIT` and a number of `PERMITS`.
+    Limit(usize, usize),
+}
+
+impl Mode {
+    pub(super) fn permits(self) -> usize {
+        match self {
+            Self::Limit(_, permits) => permits,
+            _ => 1,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

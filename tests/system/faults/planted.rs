@@ -179,7 +179,7 @@ fn a_share_beside_an_exclusive_holder() {
 
 #[test]
 fn more_permits_than_there_are() {
-    let limit = Mode::Limit(2);
+    let limit = Mode::Limit(2, 1);
     let mut wrong = script();
     wrong
         .grant(1, limit, TTL, 0, 10)
@@ -193,6 +193,21 @@ fn more_permits_than_there_are() {
         .release(1, 4, 1)
         .grant(3, limit, TTL, 6, 12);
     assert_eq!(right.rules(), []);
+}
+
+#[test]
+fn several_permits_count_as_several() {
+    for (permits, expected) in [(2, &[][..]), (3, &[Rule::OverLimit])] {
+        let mut script = script();
+        script.grant(1, Mode::Limit(5, 3), TTL, 0, 10).grant(
+            2,
+            Mode::Limit(5, permits),
+            TTL,
+            2,
+            11,
+        );
+        assert_eq!(script.rules(), expected);
+    }
 }
 
 #[test]

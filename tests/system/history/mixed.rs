@@ -27,6 +27,7 @@ use self::record::{
 };
 use self::visitors::Visitors;
 use testkit::random::Random;
+use testkit::sharing::permits_of;
 use testkit::waiters::{LONG, nobody_waits, unload};
 use testkit::{
     Raw, ReplicationStream, Reply, Server, ToWords, Words, on_every_server, unix_millis, wait_until,
@@ -183,7 +184,8 @@ impl<'a> Run<'a> {
                 let mode = match mode {
                     Mode::Exclusive | Mode::Reentrant => String::new(),
                     Mode::Shared => "SHARED".to_owned(),
-                    Mode::Limit(limit) => format!("LIMIT {limit}"),
+                    Mode::Limit(limit, 1) => format!("LIMIT {limit}"),
+                    Mode::Limit(limit, permits) => format!("LIMIT {limit} PERMITS {permits}"),
                 };
                 let block = block.map_or(String::new(), |timeout| format!("BLOCK {timeout}"));
                 let keep = keep.map_or(String::new(), |keep| format!("QUEUE {keep}"));
@@ -297,8 +299,10 @@ impl<'a> Run<'a> {
                 let mode = infos[key].field("mode");
                 let is_taken = !mode.is_nil() && *mode == "exclusive";
                 let owners = grants(&infos[key]).into_iter().map(|(owner, ..)| owner);
+                let permits = infos[key].field("grants").items().iter().map(permits_of);
                 Room {
                     is_taken,
+                    in_use: usize::try_from(permits.sum::<i64>()).unwrap(),
                     sharing: owners.collect(),
                 }
             }),
@@ -476,7 +480,7 @@ impl<'a> Run<'a> {
                     0..20 => (Mode::Exclusive, vec![key]),
                     20..32 => (Mode::Reentrant, vec![key]),
                     32..58 => (Mode::Shared, vec![key]),
-                    58..80 => (Mode::Limit(1 + self.random.below(4)), vec![key]),
+                    58..80 => (Mode::some_limit(self.random), vec![key]),
                     _ => (Mode::Exclusive, self.several()),
                 };
                 self.acquire(index, &keys, mode, ttl);
@@ -501,7 +505,7 @@ impl<'a> Run<'a> {
     fn acquire(&mut self, index: usize, keys: &[usize], mode: Mode, ttl: i64) {
         let block = match self.random.below(10) {
             // `LIMIT` requests must not wait forever, since deadlock detection ignores waits for a permit.
-            0..6 if !matches!(mode, Mode::Limit(_)) => Some(0),
+            0..6 if !matches!(mode, Mode::Limit(..)) => Some(0),
             0..8 => Some(self.random.brief()),
             _ => None,
         };
@@ -712,6 +716,7 @@ on_every_server! {
             counts.grants > operations / 10
                 && counts.waited > operations / 50
                 && counts.shared > operations / 200
+                && counts.permits > operations / 500
                 && counts.several > operations / 200
                 && counts.compared > operations / 10
                 && counts.left > operations / 50

@@ -1,6 +1,8 @@
 //! Validates the replies that the fuzzer receives.
 
-use testkit::{Reply, Words};
+use super::grammar::{SEMAPHORE, SEMAPHORE_LIMIT};
+use testkit::sharing::permits_of;
+use testkit::{Reply, ToWords, Words};
 
 /// All allowed error codes, from the modules and from the server.
 const CODES: [&str; 26] = [
@@ -47,10 +49,28 @@ pub(super) fn check(command: &Words, reply: &Reply, protocol: Protocol) -> Resul
     check_errors(reply)?;
     let name = command.first().map_or(&[][..], Vec::as_slice);
     let is_queued = *reply == Reply::Simple("QUEUED".to_owned());
-    if is_queued || matches!(reply, Reply::Error(_)) || fits(name, reply) {
+    if is_queued || matches!(reply, Reply::Error(_)) {
         Ok(())
-    } else {
+    } else if !fits(name, reply) {
         Err("it is of another kind than this command's".to_owned())
+    } else if *command == ("LOCK.INFO", SEMAPHORE).to_words() {
+        check_permits(reply)
+    } else {
+        Ok(())
+    }
+}
+
+/// Checks that the holders in a `LOCK.INFO` of the semaphore are within its limit, and that the totals match them.
+fn check_permits(info: &Reply) -> Result<(), String> {
+    let grants = info.field("grants").items();
+    let in_use: i64 = grants.iter().map(permits_of).sum();
+    let holders = i64::try_from(grants.len()).unwrap();
+    if in_use > SEMAPHORE_LIMIT {
+        Err(format!("{in_use} of {SEMAPHORE_LIMIT} permits are in use"))
+    } else if *info.field("holders") != holders || in_use > holders && permits_of(info) != in_use {
+        Err("the totals are not those of the grants".to_owned())
+    } else {
+        Ok(())
     }
 }
 
@@ -140,7 +160,6 @@ pub(super) fn granted<'c>(command: &'c Words, reply: &Reply) -> Option<(&'c [u8]
 
 #[test]
 fn what_no_server_should_answer_is_found() {
-    use testkit::ToWords;
     let release = "LOCK.RELEASE k o".to_words();
     let is_wrong = |command: &Words, reply: Reply, protocol| {
         assert!(check(command, &reply, protocol).is_err(), "{reply:?}");
@@ -171,5 +190,27 @@ fn what_no_server_should_answer_is_found() {
         Reply::Simple("QUEUED".to_owned()),
     ] {
         assert_eq!(check(&release, &reply, Protocol::Resp2), Ok(()));
+    }
+}
+
+#[test]
+fn permits_over_the_limit_are_found() {
+    let fields = |fields: Vec<(&str, Reply)>| {
+        Reply::Map(
+            fields
+                .into_iter()
+                .map(|(name, value)| (Reply::bulk(name), value))
+                .collect(),
+        )
+    };
+    let grant = |permits| fields(vec![("permits", Reply::Int(permits))]);
+    for (second, total, is_right) in [(2, 5, true), (3, 6, false), (2, 4, false)] {
+        let info = fields(vec![
+            ("grants", Reply::Array(vec![grant(3), grant(second)])),
+            ("holders", Reply::Int(2)),
+            ("permits", Reply::Int(total)),
+        ]);
+        let verdict = check(&("LOCK.INFO", SEMAPHORE).to_words(), &info, Protocol::Resp3);
+        assert_eq!(verdict.is_ok(), is_right, "{info:?}");
     }
 }

@@ -18,7 +18,7 @@ pub(super) const KEYS: [&[u8]; 6] = [b"k0", b"k1", b"k2", b"{k}3", b"\0\xff\r\n%
 const OWNERS: [&[u8]; 6] = [b"o0", b"o1", b"o2", b"o3", b"\0\xff%n", b"*"];
 
 /// Templates for lock commands.
-const LOCK_COMMANDS: [&str; 56] = [
+const LOCK_COMMANDS: [&str; 58] = [
     "LOCK.ACQUIRE $key $owner $ttl",
     "LOCK.ACQUIRE $key $owner $ttl",
     "LOCK.ACQUIRE $key $owner $ttl BLOCK $timeout",
@@ -27,6 +27,8 @@ const LOCK_COMMANDS: [&str; 56] = [
     "LOCK.ACQUIRE $key $owner $ttl SHARED",
     "LOCK.ACQUIRE $key $owner $ttl SHARED BLOCK $timeout",
     "LOCK.ACQUIRE $key $owner $ttl LIMIT 2 BLOCK $timeout",
+    "LOCK.ACQUIRE $key $owner $ttl LIMIT 5 PERMITS $permits $options",
+    "LOCK.ACQUIRE $key $owner $ttl LIMIT 1500 PERMITS 1000",
     "LOCK.ACQUIRE $key $owner $ttl $options",
     "LOCK.ACQUIRE $key $owner $ttl $options",
     "LOCK.ACQUIRE $key $owner $ttl QUEUE $timeout REQID $request",
@@ -77,14 +79,29 @@ const LOCK_COMMANDS: [&str; 56] = [
     "LOCK.HELP",
 ];
 
+/// A key that only `SEMAPHORE_COMMANDS` name, so that it must never have more than [`SEMAPHORE_LIMIT`] permits in use.
+pub(super) const SEMAPHORE: &str = "semaphore";
+pub(super) const SEMAPHORE_LIMIT: i64 = 5;
+
+/// Templates for the commands on [`SEMAPHORE`]. They are never corrupted, since that could change the limit.
+const SEMAPHORE_COMMANDS: [&str; 6] = [
+    "LOCK.ACQUIRE $semaphore $owner $ttl LIMIT $limit PERMITS $permits",
+    "LOCK.ACQUIRE $semaphore $owner 100000 LIMIT $limit PERMITS $permits",
+    "LOCK.ACQUIRE $semaphore $owner $ttl LIMIT $limit PERMITS $permits REQID $request",
+    "LOCK.ACQUIRE $semaphore $owner $ttl LIMIT $limit PERMITS $permits BLOCK 5",
+    "LOCK.RENEW $semaphore $owner $ttl",
+    "LOCK.RELEASE $semaphore $owner",
+];
+
 /// Templates for the options of lock commands, both valid and invalid.
-const OPTIONS: [&str; 12] = [
+const OPTIONS: [&str; 13] = [
     "BLOCK $timeout",
     "block $timeout",
     "WATCHDOG",
     "WATCHDOG",
     "SHARED",
     "LIMIT $small",
+    "PERMITS $small",
     "REQID $request",
     "QUEUE $timeout",
     "NOTIFY $request",
@@ -400,6 +417,9 @@ impl Grammar {
         for _ in 0..=random.below(8) {
             if random.chance(1) {
                 commands.extend(self.out_of_memory(random));
+            } else if random.chance(6) {
+                let templates = [random.pick(&SEMAPHORE_COMMANDS), "LOCK.INFO $semaphore"];
+                commands.extend(templates.map(|template| Command(self.expand(template, random))));
             } else {
                 commands.push(self.command(random));
             }
@@ -542,6 +562,9 @@ impl Grammar {
                 1 => Word::Is(vec![b'o'; 513]),
                 _ => Word::Is(random.pick(&OWNERS).to_vec()),
             },
+            "$semaphore" => is(SEMAPHORE),
+            "$limit" => number(SEMAPHORE_LIMIT),
+            "$permits" => number(random.pick(&[1, 2, 2, 3, 4, 5])),
             "$request" => is(random.pick(&["r", "s", "r:1"])),
             "$token" => match random.below(10) {
                 0 => is(random.pick(&["1", "0", "-1", "9007199254740991", "9007199254740992"])),

@@ -6,6 +6,7 @@
 //! - The server does not crash, and the module does not panic.
 //! - Every command gets a reply unless its connection closes. The reply is valid in the connection's protocol, errors
 //!   have known codes, and replies to the main lock commands have the expected shape.
+//! - A semaphore that only lock commands change never has more permits in use than its limit.
 //! - After the clients disconnect, no waiters or `WATCHDOG` renewals remain, and each lock can be acquired once its key
 //!   is deleted.
 //! - The counters in `INFO lock` are consistent, and the module can be unloaded at the end.

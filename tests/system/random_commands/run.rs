@@ -270,6 +270,7 @@ fn dumps(server: &Server) -> Vec<Vec<u8>> {
         ("exclusive", "LOCK.ACQUIRE exclusive o0 9000000 REQID r"),
         ("shared", "LOCK.ACQUIRE shared o0 9000000 SHARED REQID r"),
         ("shared", "LOCK.ACQUIRE shared o1 9000000 SHARED"),
+        ("shared", "LOCK.ACQUIRE shared o2 9000000 LIMIT 9 PERMITS 3"),
         ("plain", "SET plain o1"),
         ("hash", "HSET hash o0 2"),
         ("hash2", "HSET hash2 o0 2 o1 1"),

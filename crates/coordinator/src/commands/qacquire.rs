@@ -34,12 +34,14 @@ impl Command<Clients> for QuorumAcquire {
         let key = required(&mut args)?;
         let owner_arg = OwnerArg::parse(required(&mut args)?.bytes())?;
         let ttl = ttl(required(&mut args)?.bytes())?;
-        let options = Options::parse(&mut args, &[Word::Block, Word::Shared, Word::Limit])?;
+        let words = [Word::Block, Word::Shared, Word::Limit, Word::Permits];
+        let options = Options::parse(&mut args, &words)?;
         // Reject `LIMIT`, which a quorum cannot enforce. Each holder needs only a majority of the nodes, so the total
         // number of holders could exceed the limit although no single node exceeds it.
         let is_shared = match options.shared {
             None => false,
-            Some(Mode::Shared { limit: None }) => true,
+            Some(Mode::SHARED) => true,
+            Some(mode) if mode.permits().are_several() => return Err(Error::Permits),
             Some(_) => return Err(Error::Limit),
         };
         check_ttl(ttl)?;

@@ -53,7 +53,7 @@ impl<C: Client> Engine<C> {
         let is_exclusive = matches!(state, LockState::Exclusive(_));
         let is_queued = !is_exclusive && self.waits.has_ahead(lock, rank);
         let mut decision = rules::acquire(&state, &asked, is_queued, now.wall, &mut self.fence);
-        if request.is_out_of_memory && rank.is_none() {
+        if request.is_out_of_memory && (rank.is_none() || asked.mode.permits().are_several()) {
             decision = self.without_memory(lock, request, decision)?;
         }
         if let Acquired::Reentered(token, _) | Acquired::Repeated(token, _) = &decision
@@ -109,6 +109,7 @@ impl<C: Client> Engine<C> {
                 let found = Found::new(&state, owner);
                 return self.wait(keys, &[(lock, found)], request, arrival, now, caller);
             }
+            Acquired::OtherPermits(held) => return Err(Refusal::OtherPermits(held)),
             Acquired::TooManyHolds => return Err(Refusal::TooManyHolds),
             Acquired::NoTokenLeft => return Err(Refusal::NoTokenLeft),
         };
@@ -161,7 +162,7 @@ impl<C: Client> Engine<C> {
     ) -> Result<Acquired, Refusal> {
         let has_place = self.place_of(lock, &request.asked).is_some();
         match (decision, request.wait) {
-            (repeated @ Acquired::Repeated(..), _) => Ok(repeated),
+            (repeated @ (Acquired::Repeated(..) | Acquired::OtherPermits(_)), _) => Ok(repeated),
             // `QUEUE 0` gets "busy" if the lock is unavailable, or if the request is leaving the queue. Otherwise it
             // must get `OOM`. Clients take "busy" to mean that someone else is doing the job that the lock protects,
             // so they would all silently skip that job.

@@ -162,6 +162,7 @@ impl<C: Client> Engine<C> {
             let Ok(state) = keys.state(lock, Requester::of(owner), now.wall.as_millis()) else {
                 continue;
             };
+            self.charge(state.own_permits());
             let token = Some(hold.token);
             if let (Some((keep_ms, rank)), Some(id)) = (hold.place, &hold.request) {
                 let keep = self.max_ttl.clamp(Ttl::clamped(keep_ms));

@@ -24,6 +24,20 @@ enum Next {
     HeadIsGone,
 }
 
+/// Refuses a waiter for several permits on a full server. Any other grant needs about as much memory as its waiter
+/// frees, but a queue of these could grow the lock far beyond `maxmemory`.
+fn check_memory<C>(
+    keys: &mut impl Keyspace,
+    lock: Lock<'_>,
+    waiter: &Waiter<C>,
+) -> Result<(), Refusal> {
+    if waiter.mode.permits().are_several() && keys.is_out_of_memory(lock) {
+        Err(Refusal::OutOfMemory)
+    } else {
+        Ok(())
+    }
+}
+
 impl<C: Client> Engine<C> {
     /// Offers a lock to its waiters in order, until one cannot be granted. If the key has the wrong type or has moved,
     /// the waiters get that error.
@@ -89,7 +103,7 @@ impl<C: Client> Engine<C> {
     }
 
     /// Whether the lock has a first waiter that may be offered the lock now. Removes waiters from the front of the
-    /// queue if they have expired or fail `check_waiter`.
+    /// queue if they have expired or fail `check_waiter` or `check_memory`.
     ///
     /// Hand-overs are postponed, and the result is false, in these cases:
     ///
@@ -115,7 +129,9 @@ impl<C: Client> Engine<C> {
             if self.waits.is_orphan(head) {
                 return false;
             }
-            let Err(refusal) = self.check_waiter(keys, name.as_lock(), head) else {
+            let lock = name.as_lock();
+            let checked = self.check_waiter(keys, lock, head);
+            let Err(refusal) = checked.and_then(|()| check_memory(keys, lock, head)) else {
                 return true;
             };
             if let Some(waiter) = self.waits.take_head(name) {
@@ -164,7 +180,7 @@ impl<C: Client> Engine<C> {
                 let is_shared = hand_over
                     .locks
                     .iter()
-                    .any(|passed| matches!(passed.write, Write::Share(_)));
+                    .any(|passed| matches!(passed.write, Write::Share(..)));
                 self.hand_over(keys, hand_over, now);
                 if is_shared { Next::Shared } else { Next::Taken }
             }
@@ -245,6 +261,7 @@ impl<C: Client> Engine<C> {
         let monotonic = now.monotonic.as_millis();
         if let Some(first) = hand_over.granted.first() {
             let asked = first.waiter.as_acquire();
+            self.charge(asked.mode.permits());
             for passed in &hand_over.locks {
                 let lock = passed.name.as_lock();
                 self.stats.handovers += 1;

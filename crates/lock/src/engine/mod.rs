@@ -30,6 +30,7 @@ use crate::keyspace::Keyspace;
 use crate::lease::Ttl;
 use crate::monitor::Monitor;
 use crate::name::Lock;
+use crate::permits::Permits;
 use crate::queue::{Client, Limits, WaitTable};
 use crate::quiet::{MaxTtl, Quiet};
 use crate::record::Owner;
@@ -143,6 +144,11 @@ impl<C: Client> Engine<C> {
         {
             self.offer(keys, &name, now);
         }
+    }
+
+    /// Charges the work budget `self.steps` for writing a share's permits.
+    fn charge(&mut self, permits: Permits) {
+        self.steps = self.steps.saturating_sub(permits.extra_steps());
     }
 
     /// Rejects a TTL above `lock.max-ttl`.

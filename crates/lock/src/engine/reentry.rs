@@ -97,7 +97,7 @@ impl<C: Client> Engine<C> {
                 self.resume(keys, ticket, &name, now);
             }
             self.waits.held_back.remove(&ticket);
-            self.steps -= 1;
+            self.steps = self.steps.saturating_sub(1);
         }
         true
     }
@@ -122,6 +122,7 @@ impl<C: Client> Engine<C> {
         let decision = match rules::acquire(&state, &asked, true, now.wall, &mut self.fence) {
             Acquired::Reentered(token, put) => Ok((token, Some(put))),
             Acquired::Repeated(token, _) => Ok((token, None)),
+            Acquired::OtherPermits(held) => Err(Refusal::OtherPermits(held)),
             Acquired::TooManyHolds => Err(Refusal::TooManyHolds),
             _ => return,
         };
@@ -139,6 +140,7 @@ impl<C: Client> Engine<C> {
                 (token, Receipt::default())
             }
             Ok((token, None)) => {
+                self.charge(waiter.mode.permits());
                 self.repeat(keys, lock, &waiter.as_acquire(), token, current, now);
                 (token, Receipt::delivered())
             }

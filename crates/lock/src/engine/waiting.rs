@@ -259,7 +259,8 @@ impl<C: Client> Engine<C> {
         }))
     }
 
-    /// Refreshes a `QUEUE` waiter when its request is retried.
+    /// Refreshes a `QUEUE` waiter when its request is retried. Fails, and leaves the waiter as it is, if the retry asks
+    /// for another number of permits.
     fn retry(
         &mut self,
         ticket: Ticket,
@@ -267,6 +268,11 @@ impl<C: Client> Engine<C> {
         now: MonotonicMillis,
         caller: &impl Caller<Client = C>,
     ) -> Result<Outcome, Refusal> {
+        if let Some(first) = self.waits.waiter(ticket).map(|first| first.mode.permits())
+            && first != request.asked.mode.permits()
+        {
+            return Err(Refusal::OtherPermits(first));
+        }
         let user = caller.with_user(|name| self.users.named(name));
         let Some((wait_state, outcome)) = self.wait_state(request, &user, now, caller)? else {
             return Ok(Outcome::Busy);

@@ -29,7 +29,9 @@ impl<C: Client> Engine<C> {
         }
         // Cleaning up closed connections has its own budget, so that it cannot starve renewals.
         self.watches.forget_gone(SLICE);
-        for _ in 0..SLICE {
+        self.steps = SLICE;
+        while self.steps > 0 {
+            self.steps -= 1;
             let monotonic = now.monotonic.as_millis();
             let Some((name, watch, due)) = self.watches.take_due(monotonic, self.max_ttl) else {
                 break;
@@ -53,10 +55,11 @@ impl<C: Client> Engine<C> {
         let accepts_writes = keys.accepts_writes(lock) && !self.quiet.is_unconfirmed(now);
         // A key that was overwritten with another type also counts as a lost lock.
         let (renewal, deadline) = match keys.state(lock, Requester::of(owner), wall) {
-            Ok(state) => (
-                watch.renew(&state, wall),
-                state.own(owner).and_then(|own| own.deadline),
-            ),
+            Ok(state) => {
+                self.charge(state.own_permits());
+                let deadline = state.own(owner).and_then(|own| own.deadline);
+                (watch.renew(&state, wall), deadline)
+            }
             Err(_) => (Err(Lost), None),
         };
         match renewal {
@@ -133,6 +136,7 @@ mod tests {
     use crate::fence::Token;
     use crate::lease::{Deadline, Ttl};
     use crate::memory::Memory;
+    use crate::permits::Permits;
     use crate::quiet::Doubt;
     use crate::record::Owner;
     use crate::rules::Write;
@@ -171,7 +175,13 @@ mod tests {
         let (mut engine, mut keys) = (Engine::<Nobody>::default(), Memory::default());
         let owner = Owner::new(b"o").expect("in range");
         let (ttl, deadline) = (Ttl::clamped(TTL), Deadline(TTL.cast_signed()));
-        keys.grant(LOCK, owner, None, Token::MIN, &Write::Share(deadline));
+        keys.grant(
+            LOCK,
+            owner,
+            None,
+            Token::MIN,
+            &Write::Share(deadline, Permits::ONE),
+        );
         let watch = Watch::new(owner.into(), Token::MIN, ttl, engine.users.named(b"u"));
         engine.watches.limits.max_hold_ms = u64::MAX;
         (engine.watches).watch(LOCK.into(), ClientId(1), watch, MonotonicMillis(0));

@@ -10,6 +10,7 @@ use crate::keyspace::Keyspace;
 use crate::lease::{Deadline, Ttl};
 use crate::memory::{Memory, Value};
 use crate::name::Lock;
+use crate::permits::Permits;
 use crate::queue::{Client, Limits};
 use crate::record::{Owner, RequestId};
 use crate::refusal::Refusal;
@@ -44,11 +45,14 @@ enum Delivered {
     NotGranted(u32),
     /// The client was unblocked, but the request stays queued.
     Queued(u32),
+    /// The request is a retry that asks for another number of permits than its original holds.
+    OtherPermits(u32),
 }
 
 impl Delivered {
     fn id(self) -> u32 {
-        let (Self::Granted(id) | Self::NotGranted(id) | Self::Queued(id)) = self;
+        let (Self::Granted(id) | Self::NotGranted(id) | Self::Queued(id) | Self::OtherPermits(id)) =
+            self;
         id
     }
 }
@@ -129,10 +133,11 @@ impl From<[u8; 8]> for Params {
             mode: match mode % 4 {
                 0 => Mode::Exclusive { reentrant: false },
                 1 => Mode::Exclusive { reentrant: true },
-                2 => Mode::Shared { limit: None },
-                _ => Mode::Shared {
-                    limit: NonZeroU32::new(u32::from(mode / 4 % 3) + 1),
-                },
+                2 => Mode::SHARED,
+                _ => {
+                    let limit = mode / 4 % 5 + 1;
+                    semaphore(limit.into(), (mode / 20 % limit + 1).into())
+                }
             },
             request,
             wait_kind: match number % 8 {
@@ -160,6 +165,14 @@ impl From<[u8; 8]> for Params {
 
 fn owner(text: &str) -> Owner<'_> {
     Owner::new(text.as_bytes()).expect("in range")
+}
+
+/// The mode of `LIMIT limit PERMITS permits`.
+fn semaphore(limit: u32, permits: u64) -> Mode {
+    Mode::Shared {
+        limit: NonZeroU32::new(limit),
+        permits: Permits::new(permits).expect("in range"),
+    }
 }
 
 fn timeout(ms: Option<u64>) -> Timeout {
@@ -197,6 +210,9 @@ impl Client for Blocked {
             }
             WaitResult::NotGranted => inbox.told.push(Delivered::NotGranted(self.id)),
             WaitResult::Queued => inbox.told.push(Delivered::Queued(self.id)),
+            WaitResult::Refused(Refusal::OtherPermits(_)) => {
+                inbox.told.push(Delivered::OtherPermits(self.id))
+            }
             WaitResult::Refused(refusal) => inbox.refused.push((self.id, refusal)),
         }
     }
@@ -249,6 +265,7 @@ enum Reply {
     QueueFull,
     Ended,
     Quiet,
+    OtherPermits,
 }
 
 /// The engine with its keys.
@@ -319,6 +336,7 @@ impl Server {
             Err(Refusal::Deadlock(_)) => Reply::Deadlock,
             Err(Refusal::QueueFull(_) | Refusal::OwnerWaits) => Reply::QueueFull,
             Err(Refusal::Ended) => Reply::Ended,
+            Err(Refusal::OtherPermits(_)) => Reply::OtherPermits,
             Err(Refusal::Quiet(_)) => Reply::Quiet,
             Err(refusal) => panic!("{refusal:?}"),
         }
@@ -391,6 +409,7 @@ struct ModelHolder {
     request: Option<u8>,
     until: i64,
     is_shared: bool,
+    permits: Permits,
     /// The grant's sequence number, which stands in for its token.
     grant: u32,
 }
@@ -463,11 +482,13 @@ impl Model {
         let holders = self.of(lock);
         match params.mode {
             Mode::Exclusive { .. } => holders.is_empty(),
-            Mode::Shared { limit } => {
+            Mode::Shared { limit, permits } => {
+                let wanted = holders.iter().map(|holder| holder.permits).chain([permits]);
+                let total: u32 = wanted.map(|permits| u32::from(permits.get())).sum();
                 holders
                     .iter()
                     .all(|holder| holder.is_shared && holder.owner != params.owner)
-                    && limit.is_none_or(|limit| holders.len() < limit.get() as usize)
+                    && limit.is_none_or(|limit| total <= limit.get())
             }
         }
     }
@@ -481,6 +502,7 @@ impl Model {
                 request: params.request,
                 until: self.wall + ttl,
                 is_shared: matches!(params.mode, Mode::Shared { .. }),
+                permits: params.mode.permits(),
                 grant: self.grants,
             });
             if let Some(request) = params.request {
@@ -490,11 +512,29 @@ impl Model {
         }
     }
 
+    /// Whether the request is a retry of a share's grant, but asks for another number of permits.
+    fn has_other_permits(&self, params: &Params) -> bool {
+        let ([lock], Some(request)) = (params.locks.as_slice(), params.request) else {
+            return false;
+        };
+        let granted = self.requests.get(&(*lock, params.owner, request));
+        self.of(*lock).iter().any(|holder| {
+            holder.owner == params.owner
+                && holder.is_shared
+                && params.mode.is_shared()
+                && (holder.request == params.request || granted == Some(&holder.grant))
+                && holder.permits != params.mode.permits()
+        })
+    }
+
     /// Grants the request if it is a retry or a re-entry by an owner that holds the lock, and returns whether it did.
     fn try_again(&mut self, params: &Params, ttl: i64) -> bool {
         let [lock] = params.locks.as_slice() else {
             return false;
         };
+        if self.has_other_permits(params) {
+            return false;
+        }
         let wants_share = matches!(params.mode, Mode::Shared { .. });
         let key = params.request.map(|request| (*lock, params.owner, request));
         let granted = key.and_then(|key| self.requests.get(&key)).copied();
@@ -610,6 +650,14 @@ impl Model {
                     self.try_again(&waiter.params, waiter.params.ttl);
                 }
                 self.told.push(Delivered::Granted(waiter.id));
+            } else if self.has_other_permits(&self.waiters[place].params) {
+                let waiter = self.waiters.remove(place);
+                self.told
+                    .push(if waiter.is_kept() && waiter.poll.is_none() {
+                        Delivered::Granted(waiter.id)
+                    } else {
+                        Delivered::OtherPermits(waiter.id)
+                    });
             }
         }
     }
@@ -692,6 +740,9 @@ impl Model {
             .locks
             .iter()
             .any(|lock| self.queue(*lock).any(is_ahead));
+        if self.has_other_permits(&params) {
+            return Reply::OtherPermits;
+        }
         let is_held_back = self.is_quiet() && self.holds_already(&params);
         if is_held_back && params.wait_kind == WaitKind::No {
             return Reply::Quiet;
@@ -746,6 +797,9 @@ impl Model {
         };
         if let Some(place) = kept.filter(|_| matches!(params.wait_kind, WaitKind::Keep(..))) {
             let waiter = &mut self.waiters[place];
+            if waiter.params.mode.permits() != params.mode.permits() {
+                return Reply::OtherPermits;
+            }
             let before = mem::replace(&mut waiter.id, id);
             self.told
                 .extend(waiter.poll.map(|_| Delivered::Queued(before)));
@@ -925,6 +979,7 @@ impl Pair {
                         request: None,
                         until,
                         is_shared: false,
+                        permits: Permits::ONE,
                         grant: 0,
                     }],
                 );
@@ -1035,12 +1090,11 @@ impl Pair {
                     .server
                     .keys
                     .state(lock, requester, now.wall.as_millis());
-                let lease = state
-                    .ok()
-                    .and_then(|state| state.own(owner(name)))
-                    .map(|own| own.deadline);
+                let lease = state.ok().and_then(|state| {
+                    Some((state.own(owner(name))?.deadline, state.own_permits()))
+                });
                 let holder = holders.iter().find(|holder| holder.owner == name);
-                let expected = holder.map(|holder| Some(Deadline(holder.until)));
+                let expected = holder.map(|holder| (Some(Deadline(holder.until)), holder.permits));
                 prop_assert_eq!(lease, expected, "the lease of {}", name);
             }
         }
@@ -1095,6 +1149,20 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(300))]
+
+        /// In the general histories, requests for permits seldom meet on one lock.
+        #[test]
+        fn so_it_does_on_a_semaphore(
+            history in prop::collection::vec(any::<[u8; 8]>(), 1..120),
+        ) {
+            check(history.into_iter().map(|[kind, _, owner, mode, request, ttl, number, _]| {
+                Op::from([kind, 0, owner, mode | 3, request, ttl, number, 1])
+            }))?;
+        }
+    }
+
+    proptest! {
         #![proptest_config(ProptestConfig {
             rng_seed: RngSeed::Fixed(1),
             ..ProptestConfig::with_cases(300)
@@ -1132,7 +1200,7 @@ mod tests {
                 ..params(owner, wait_kind)
             })
         };
-        let read = |owner, lock| ask(owner, lock, Mode::Shared { limit: None });
+        let read = |owner, lock| ask(owner, lock, Mode::SHARED);
         let write = |owner, lock| ask(owner, lock, Mode::Exclusive { reentrant: false });
         let holds = [read("a", 0), read("b", 0), write("a", 1), write("c", 2)];
         let waits = [write("a", 2), write("d", 1), write("e", 0), write("c", 0)];
@@ -1478,7 +1546,7 @@ mod tests {
             Reply::Granted
         );
         let readers = (1..=40).map(|id: u32| Params {
-            mode: Mode::Shared { limit: None },
+            mode: Mode::SHARED,
             request: Some(1),
             ..params(id.to_string().leak(), WaitKind::Block(None))
         });
@@ -1775,7 +1843,7 @@ mod tests {
                 assert_eq!(server.ask(0, &exclusive, at(0)), Reply::Granted);
                 for (number, owner) in OWNERS.into_iter().enumerate().skip(1).take(readers) {
                     let id = u32::from(lock) * 5 + u32::try_from(number).expect("in range");
-                    let shared = of(owner, Mode::Shared { limit: None }, WaitKind::Block(None));
+                    let shared = of(owner, Mode::SHARED, WaitKind::Block(None));
                     assert_eq!(server.ask(id, &shared, at(0)), Reply::Waits);
                 }
             }
@@ -1816,6 +1884,85 @@ mod tests {
         assert_eq!(server.ask(201, &other, at(0)), Reply::Waits);
     }
 
+    /// A server without limits on waiters or watches.
+    fn roomy() -> Server {
+        let mut server = Server::default();
+        server.engine.limits = Limits {
+            total: 1_000,
+            per_lock: 1_000,
+            per_user: 1_000,
+            per_client: 1_000,
+            blocked: 1_000,
+        };
+        server
+    }
+
+    /// A request of `owner` for `permits` of a million.
+    fn of_a_million(owner: &'static str, permits: u64, wait_kind: WaitKind) -> Params {
+        Params {
+            mode: semaphore(1_000_000, permits),
+            ..params(owner, wait_kind)
+        }
+    }
+
+    #[test]
+    fn a_large_share_uses_up_a_slice_of_hand_overs() {
+        let mut server = roomy();
+        assert_eq!(
+            server.ask(0, &params("a", WaitKind::No), at(0)),
+            Reply::Granted
+        );
+        for (id, owner) in (1..).zip(["b", "c", "d"]) {
+            let large = of_a_million(owner, 1_000, WaitKind::Block(None));
+            assert_eq!(server.ask(id, &large, at(0)), Reply::Waits);
+        }
+        assert_eq!(server.release(0, "a", at(1)), Done::Yes);
+        assert_eq!(server.told(), [Delivered::Granted(1)]);
+        server.run(at(1));
+        assert_eq!(server.told(), [2, 3].map(Delivered::Granted));
+    }
+
+    #[test]
+    fn a_large_share_uses_up_a_slice_of_watchdog_renewals() {
+        let mut server = roomy();
+        server.watches = true;
+        server.engine.watches.limits = WatchLimits {
+            per_client: 1,
+            per_user: 100,
+            renewals_per_user: 100_000,
+            min_ttl_ms: 1,
+            max_hold_ms: 10_000,
+        };
+        for (id, owner) in (0..).zip(OWNERS) {
+            let large = Params {
+                ttl: 3_000,
+                ..of_a_million(owner, 1_000, WaitKind::No)
+            };
+            assert_eq!(server.ask(id, &large, at(0)), Reply::Granted);
+        }
+        server.engine.run_timers(&mut server.keys, at(2_000));
+        assert_eq!(server.engine.stats.watchdog_renewals, 1);
+        server.run(at(2_000));
+        assert_eq!(server.engine.stats.watchdog_renewals, 5);
+    }
+
+    #[test]
+    fn a_full_server_hands_over_one_permit_but_not_several() {
+        let mut server = roomy();
+        assert_eq!(
+            server.ask(0, &params("a", WaitKind::No), at(0)),
+            Reply::Granted
+        );
+        for (id, owner, permits) in [(1, "b", 2), (2, "c", 1)] {
+            let waiter = of_a_million(owner, permits, WaitKind::Block(None));
+            assert_eq!(server.ask(id, &waiter, at(0)), Reply::Waits);
+        }
+        server.keys.is_out_of_memory = true;
+        assert_eq!(server.release(0, "a", at(1)), Done::Yes);
+        assert_eq!(server.told(), [Delivered::Granted(2)]);
+        assert_eq!(server.inbox.borrow().refused, [(1, Refusal::OutOfMemory)]);
+    }
+
     /// A release lets 600 waiting readers in. They are granted in several batches, and in order of arrival.
     #[test]
     fn many_are_granted_in_slices() {
@@ -1835,7 +1982,7 @@ mod tests {
         for (id, name) in (1..).zip(&names) {
             let params = Params {
                 owner: name.clone().leak(),
-                mode: Mode::Shared { limit: None },
+                mode: Mode::SHARED,
                 ..params("", WaitKind::Block(None))
             };
             assert_eq!(server.ask(id, &params, at(0)), Reply::Waits);

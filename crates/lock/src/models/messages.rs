@@ -10,6 +10,7 @@ use crate::keyspace::Keyspace;
 use crate::lease::{Deadline, Ttl};
 use crate::memory::{Memory, Value};
 use crate::name::Lock;
+use crate::permits::Permits;
 use crate::queue::{Client, Limits};
 use crate::record::{Owner, RequestId};
 use crate::refusal::Refusal;
@@ -197,6 +198,7 @@ impl World {
             mode: match choice / 6 % 4 {
                 0 => Mode::Shared {
                     limit: NonZeroU32::new(2),
+                    permits: Permits::ONE,
                 },
                 other => Mode::Exclusive {
                     reentrant: other == 1,

@@ -6,7 +6,7 @@ use crate::holders::Holder;
 use crate::name::{LockName, Locks};
 use crate::quiet::MaxTtl;
 use crate::refusal::Refusal;
-use crate::rules::{Acquired, Hold, LockState, Mode, Write, acquire, grant_under, lease};
+use crate::rules::{Acquired, Hold, LockState, Write, acquire, grant_under, lease};
 use crate::time::Now;
 use crate::unclaimed::Rank;
 use smallvec::SmallVec;
@@ -190,7 +190,7 @@ impl<C: Client> WaitTable<C> {
             if self.queue(passed.name.as_lock()).is_some() {
                 let holder = match passed.write {
                     Write::Record(_) => Holder::One(owner.clone(), Some(token)),
-                    Write::Share(_) => Holder::Shared,
+                    Write::Share(..) => Holder::Shared,
                 };
                 self.note_holder(&passed.name, holder);
                 self.note_deadline(&passed.name, passed.write.deadline());
@@ -256,12 +256,12 @@ impl<C: Client> WaitTable<C> {
                         _ => continue,
                     }
                 }
-                Write::Share(deadline) => {
+                Write::Share(deadline, permits) => {
                     let is_repeated = granted.first().is_some_and(|first| {
                         let first = first.waiter.as_acquire();
                         asked.request.is_some() && first.request == asked.request
                     });
-                    if !is_repeated || !matches!(asked.mode, Mode::Shared { .. }) {
+                    if !is_repeated || !asked.mode.is_shared() || asked.mode.permits() != *permits {
                         continue;
                     }
                     *deadline = lease(true, asked.ttl, now.wall.as_millis()).max(*deadline);

@@ -9,6 +9,7 @@ pub use state::{Hold, Layout, LockState, Own, Requester, Share, Shares};
 
 use crate::fence::{Fence, Token};
 use crate::lease::{Deadline, Ttl};
+use crate::permits::Permits;
 use crate::record::{Encoded, MAX_HOLDS, Owner, Record, RequestId};
 use crate::share::MAX_DEADLINE;
 use crate::time::{UnixMicros, UnixMillis};
@@ -34,12 +35,28 @@ pub enum Mode {
     },
     /// Other owners may hold shares of the lock at the same time.
     Shared {
-        /// The maximum number of holders, including the requester. `None` means no limit.
+        /// The maximum number of permits in use, including the requester's. `None` means no limit.
         limit: Option<NonZeroU32>,
+        /// How many permits the share takes. At most `limit`, and one if there is no limit.
+        permits: Permits,
     },
 }
 
 impl Mode {
+    /// The mode of `SHARED`.
+    pub const SHARED: Self = Self::Shared {
+        limit: None,
+        permits: Permits::ONE,
+    };
+
+    /// The permits that the request asks for. An exclusive request counts as one.
+    pub fn permits(self) -> Permits {
+        match self {
+            Self::Exclusive { .. } => Permits::ONE,
+            Self::Shared { permits, .. } => permits,
+        }
+    }
+
     pub(crate) fn is_shared(self) -> bool {
         matches!(self, Self::Shared { .. })
     }
@@ -64,7 +81,7 @@ impl<'a> Acquire<'a> {
         Requester {
             owner: self.owner,
             request: self.request,
-            counts: matches!(self.mode, Mode::Shared { limit: Some(_) }),
+            counts: matches!(self.mode, Mode::Shared { limit: Some(_), .. }),
         }
     }
 }
@@ -82,8 +99,8 @@ pub struct Put {
 pub enum Write {
     /// The record of an exclusive lock.
     Record(Put),
-    /// A share with this deadline, added to any existing shares.
-    Share(Deadline),
+    /// A share with this deadline and these permits, added to any existing shares.
+    Share(Deadline, Permits),
 }
 
 impl Write {
@@ -91,7 +108,7 @@ impl Write {
     pub fn deadline(&self) -> Option<Deadline> {
         match self {
             Self::Record(put) => put.deadline,
-            Self::Share(deadline) => Some(*deadline),
+            Self::Share(deadline, _) => Some(*deadline),
         }
     }
 }
@@ -106,9 +123,11 @@ pub enum Acquired {
     /// A retry of a granted request, which gets the same token and may extend the lease. Carries the new deadline,
     /// or `None` if the current lease lasts at least as long.
     Repeated(Token, Option<Deadline>),
-    /// The lock is held in a conflicting mode, is at its limit, or has waiters ahead of this request. Also returned if
-    /// the owner already holds the lock and cannot re-enter it.
+    /// The lock is held in a conflicting mode, has too few free permits, or has waiters ahead of this request. Also
+    /// returned if the owner already holds the lock and cannot re-enter it.
     Busy,
+    /// A retry of a granted request that asks for another number of permits. Carries the number that it holds.
+    OtherPermits(Permits),
     /// The owner has [`MAX_HOLDS`] holds already.
     TooManyHolds,
     /// The next token would exceed `Token::MAX`.
@@ -136,15 +155,18 @@ pub fn acquire(
         },
         LockState::Shared(shares) => match (asked.mode, shares.own) {
             (Mode::Exclusive { .. }, _) => Acquired::Busy,
-            (Mode::Shared { .. }, Some(own)) => match own.token {
+            (Mode::Shared { permits, .. }, Some(own)) => match own.token {
                 Some(token) if own.is_repeated || asked.granted == own.token => {
+                    if permits != own.permits {
+                        return Acquired::OtherPermits(own.permits);
+                    }
                     let lease = lease(true, asked.ttl, now.as_millis());
                     Acquired::Repeated(token, Some(lease).filter(|lease| *lease > own.deadline))
                 }
                 _ => Acquired::Busy,
             },
-            (Mode::Shared { limit }, None) => {
-                if is_queued || limit.is_some_and(|limit| shares.is_full(limit)) {
+            (Mode::Shared { limit, permits }, None) => {
+                if is_queued || limit.is_some_and(|limit| !shares.has_room(permits, limit)) {
                     Acquired::Busy
                 } else {
                     grant(asked, now, fence)
@@ -177,7 +199,7 @@ pub fn grant_under(token: Token, asked: &Acquire<'_>, now: UnixMicros) -> Write 
             .encode(),
             deadline: Some(lease),
         }),
-        Mode::Shared { .. } => Write::Share(lease),
+        Mode::Shared { permits, .. } => Write::Share(lease, permits),
     }
 }
 

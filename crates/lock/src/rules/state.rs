@@ -2,6 +2,7 @@
 
 use crate::fence::Token;
 use crate::lease::Deadline;
+use crate::permits::Permits;
 use crate::record::{Owner, Record, RequestId};
 use std::borrow::Cow;
 use std::num::NonZeroU32;
@@ -23,7 +24,7 @@ pub enum LockState<'a> {
 pub struct Requester<'a> {
     pub owner: Owner<'a>,
     pub request: Option<RequestId<'a>>,
-    /// Whether the holders must be counted, as `LIMIT` requires.
+    /// Whether the permits in use must be counted, as `LIMIT` requires.
     pub counts: bool,
 }
 
@@ -43,7 +44,7 @@ impl<'a> Requester<'a> {
 pub struct Shares {
     /// The requester's own share, if it has one.
     pub own: Option<Share>,
-    /// The number of holders. They are counted only for a request with `LIMIT`.
+    /// The number of permits in use. They are counted only for a request with `LIMIT`.
     pub count: Option<usize>,
     /// The earliest deadline of any unexpired share.
     pub next_expiry: Deadline,
@@ -52,10 +53,11 @@ pub struct Shares {
 }
 
 impl Shares {
-    /// Whether the number of holders has reached `limit`. True if they were not counted.
-    pub(super) fn is_full(&self, limit: NonZeroU32) -> bool {
+    /// Whether `permits` more would stay within `limit`. False if the permits in use were not counted.
+    pub(super) fn has_room(&self, permits: Permits, limit: NonZeroU32) -> bool {
         self.count
-            .is_none_or(|count| u32::try_from(count).map_or(true, |count| count >= limit.get()))
+            .and_then(|count| u32::try_from(count).ok()?.checked_add(permits.get().into()))
+            .is_some_and(|total| total <= limit.get())
     }
 }
 
@@ -65,6 +67,7 @@ pub struct Share {
     /// The share's fencing token, or `None` if a manual edit of the sorted set has removed or corrupted it.
     pub token: Option<Token>,
     pub deadline: Deadline,
+    pub permits: Permits,
     /// Whether the share was granted under the requester's `REQID`, which makes the request a retry.
     pub is_repeated: bool,
 }
@@ -102,6 +105,14 @@ impl LockState<'_> {
                 token: share.token,
                 deadline: Some(share.deadline),
             }),
+        }
+    }
+
+    /// The permits of the requester's share, or one if it has no share.
+    pub fn own_permits(&self) -> Permits {
+        match self {
+            Self::Shared(Shares { own: Some(own), .. }) => own.permits,
+            _ => Permits::ONE,
         }
     }
 

@@ -16,6 +16,19 @@ use std::ptr;
 /// The expiry value that means "no TTL".
 const NEVER: i64 = raw::REDISMODULE_NO_EXPIRE as i64;
 
+/// Formats a score so that the server parses it back exactly. Integers take a faster path.
+fn score_text(score: f64) -> OwnedStr {
+    #[expect(clippy::cast_possible_truncation, reason = "checked below")]
+    let whole = score as i64;
+    #[expect(clippy::cast_precision_loss, reason = "that is what is checked")]
+    let is_exact = (whole as f64).to_bits() == score.to_bits();
+    if is_exact {
+        OwnedStr::new(itoa::Buffer::new().format(whole).as_bytes())
+    } else {
+        OwnedStr::new(format!("{score:e}").as_bytes())
+    }
+}
+
 /// A key that is open for writing. Its keyspace notifications are sent after it is closed.
 pub struct Key<'c>(OpenKey<'c>);
 
@@ -146,15 +159,12 @@ impl<'c> Key<'c> {
         self.written(EventClass::Hash, c"hset");
     }
 
-    /// Adds or updates sorted set members, like `ZADD key score member ...`. Scores must be exactly representable as
-    /// doubles.
-    pub fn add_members<M: AsRef<[u8]>>(&mut self, members: &[(i64, M)]) {
+    /// Adds or updates sorted set members, like `ZADD key score member ...`.
+    pub fn add_members<M: AsRef<[u8]>>(&mut self, members: &[(f64, M)]) {
         let mut words = Vec::with_capacity(2 * members.len());
-        for (score, member) in members {
-            words.push(OwnedStr::new(itoa::Buffer::new().format(*score).as_bytes()));
+        for &(score, ref member) in members {
+            words.push(score_text(score));
             let member = OwnedStr::new(member.as_ref());
-            #[expect(clippy::cast_precision_loss, reason = "the caller sees to that")]
-            let score = *score as f64;
             // SAFETY: the handle is open for writing; the member is valid, and null stands for no options.
             unsafe {
                 api!(RedisModule_ZsetAdd(

@@ -5,6 +5,7 @@ use super::{Found, Memory};
 use crate::attempt::{Attempt, AttemptId};
 use lock::fence::{Fence, Token};
 use lock::lease::{Deadline, Ttl};
+use lock::permits::Permits;
 use lock::record::{Owner, Record, RequestId};
 use lock::rules::{Acquire, Layout, LockState, Mode, Put, Write, grant_under, lease};
 use lock::time::{MonotonicMillis, UnixMicros};
@@ -37,7 +38,7 @@ impl<'a> Ballot<'a> {
             ttl: self.ttl,
             request: self.id.as_request(),
             mode: if self.is_shared {
-                Mode::Shared { limit: None }
+                Mode::SHARED
             } else {
                 Mode::Exclusive { reentrant: false }
             },
@@ -207,7 +208,7 @@ impl Memory {
         }
         fence.voted(found.lock, to, now);
         let write = match deadline {
-            Some(deadline) if ballot.is_shared => Write::Share(deadline),
+            Some(deadline) if ballot.is_shared => Write::Share(deadline, Permits::ONE),
             _ => Write::Record(Put {
                 value: Record {
                     token: to,

@@ -2,6 +2,7 @@
 
 use lock::fence::Token;
 use lock::lease::Deadline;
+use lock::permits::Permits;
 use lock::record::RequestId;
 use lock::rules::{Hold, LockState, Remainder, Share, Shares, Write};
 use lock::share::MAX_DEADLINE;
@@ -27,6 +28,7 @@ impl Key {
             }
             Self::Set(shares) => LockState::Shared(Shares {
                 own: shares.get(&owner).map(|(token, id, deadline)| Share {
+                    permits: Permits::ONE,
                     token: Some(*token),
                     deadline: *deadline,
                     is_repeated: request.is_some_and(|request| request.bytes() == id),
@@ -52,7 +54,7 @@ impl Key {
     pub(super) fn grant(&mut self, owner: u8, request: RequestId<'_>, token: Token, write: &Write) {
         match write {
             Write::Record(put) => *self = Self::Record(put.value.to_vec(), put.deadline),
-            Write::Share(deadline) => {
+            Write::Share(deadline, _) => {
                 if !matches!(self, Self::Set(_)) {
                     *self = Self::Set(BTreeMap::new());
                 }

@@ -70,7 +70,8 @@ impl Lane {
     pub(super) fn mode(self, seat: usize) -> Mode {
         match self.style {
             Style::Shared if !self.is_writer(seat) => Mode::Shared,
-            Style::Permits => Mode::Limit(CLIENTS_PER_LANE - 1),
+            // The clients take one, two and three permits. Any two of them fit, but not all three.
+            Style::Permits => Mode::Limit(5, seat + 1),
             _ => Mode::Exclusive,
         }
     }

@@ -160,7 +160,7 @@ impl<'a> Requests<'a> {
         words.extend(match self.lane.mode(self.seat) {
             Mode::Exclusive => None,
             Mode::Shared => Some("SHARED".to_owned()),
-            Mode::Limit(limit) => Some(format!("LIMIT {limit}")),
+            Mode::Limit(limit, permits) => Some(format!("LIMIT {limit} PERMITS {permits}")),
         });
         words.extend(acquire.block.map(|timeout| format!("BLOCK {timeout}")));
         words.extend(acquire.keep.map(|keep| format!("QUEUE {keep}")));

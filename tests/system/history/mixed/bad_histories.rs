@@ -106,6 +106,7 @@ impl Script {
         } = &self.history.ops[op];
         let (owner, request) = (owner.clone(), *request);
         let is_shared = matches!(kind, Kind::Acquire { mode, .. } if mode.is_shared());
+        let permits = self.history.ops[op].mode().map_or(1, Mode::permits);
         for &key in keys {
             let owner = owner.clone();
             self.event(if is_shared {
@@ -115,6 +116,7 @@ impl Script {
                     owner,
                     request,
                     deadline,
+                    permits,
                 }
             } else {
                 What::Record {
@@ -239,7 +241,7 @@ impl Script {
 fn nothing_is_found_where_nothing_is_wrong() {
     let mut script = Script::new();
     script.take("a", &[0], Mode::Shared);
-    script.take("b", &[0], Mode::Limit(2));
+    script.take("b", &[0], Mode::Limit(2, 1));
     let writer = script.ask("c", &[0], Mode::Exclusive, EVER);
     let reader = script.ask("d", &[0], Mode::Shared, EVER);
     let many = script.ask("e", &[0, 1], Mode::Exclusive, EVER);
@@ -309,19 +311,43 @@ fn one_permit_too_many_is_found() {
         (3, None),
     ] {
         let mut script = Script::new();
-        script.take("a", &[0], Mode::Limit(4));
+        script.take("a", &[0], Mode::Limit(4, 1));
         script.take("b", &[0], Mode::Shared);
-        script.take("c", &[0], Mode::Limit(limit));
+        script.take("c", &[0], Mode::Limit(limit, 1));
         script.finds(expected);
     }
 }
 
 #[test]
+fn several_permits_over_the_limit_are_found() {
+    for (permits, expected) in [(2, None), (3, Some(Rule::OverLimit))] {
+        let mut script = Script::new();
+        script.take("a", &[0], Mode::Limit(5, 3));
+        script.take("b", &[0], Mode::Limit(5, permits));
+        script.finds(expected);
+    }
+}
+
+#[test]
+fn fewer_permits_than_were_asked_for_are_found() {
+    let mut script = Script::new();
+    script.take("a", &[0], Mode::Limit(5, 3));
+    if let Some(Event {
+        what: What::Share { permits, .. },
+        ..
+    }) = script.history.events.last_mut()
+    {
+        *permits = 2;
+    }
+    script.finds(Some(Rule::InPart));
+}
+
+#[test]
 fn an_expired_permit_makes_room() {
     let mut script = Script::new();
-    script.take("a", &[0], Mode::Limit(1));
+    script.take("a", &[0], Mode::Limit(1, 1));
     script.pass(TTL + 1);
-    script.take("b", &[0], Mode::Limit(1));
+    script.take("b", &[0], Mode::Limit(1, 1));
     script.finds(None);
 }
 

@@ -32,9 +32,9 @@ use std::fmt::Write;
 pub(super) enum Rule {
     /// An exclusive hold overlaps another hold.
     Beside,
-    /// A lock has more holders than the `LIMIT` of its latest grant allows.
+    /// A lock has more permits in use than the `LIMIT` of its latest grant allows.
     OverLimit,
-    /// A multi-key request was granted partly, or not atomically.
+    /// A request for several locks or permits was granted or renewed partly, or not atomically.
     InPart,
     /// A request was granted while an earlier one was waiting for the same lock.
     Overtaken,
@@ -85,6 +85,8 @@ pub(super) struct Counts {
     pub(super) shared: usize,
     /// Those grants in `waited` that went to multi-key requests.
     pub(super) several: usize,
+    /// Grants of several permits.
+    pub(super) permits: usize,
     /// An estimate of how many grants followed the expiry of the previous holder's lease.
     pub(super) expired: usize,
     /// Grants without a `REQID` for which the reply to the acquire, or to a re-entry, was lost.
@@ -107,6 +109,7 @@ impl Counts {
         self.waited += other.waited;
         self.shared += other.shared;
         self.several += other.several;
+        self.permits += other.permits;
         self.expired += other.expired;
         self.untold += other.untold;
         self.compared += other.compared;
@@ -123,6 +126,8 @@ pub(super) struct Room {
     pub(super) is_taken: bool,
     /// The owners that hold the lock, in any mode.
     pub(super) sharing: Vec<String>,
+    /// The permits of those owners.
+    pub(super) in_use: usize,
 }
 
 /// Finds a waiter that should have been granted: it is first in all its queues and compatible with the holders.
@@ -140,8 +145,8 @@ pub(super) fn asleep(
                 && !room.is_taken
                 && match op.mode() {
                     Some(Mode::Shared) => !room.sharing.contains(&op.owner),
-                    Some(Mode::Limit(limit)) => {
-                        room.sharing.len() < limit && !room.sharing.contains(&op.owner)
+                    Some(Mode::Limit(limit, permits)) => {
+                        room.in_use + permits <= limit && !room.sharing.contains(&op.owner)
                     }
                     _ => room.sharing.is_empty(),
                 }
@@ -192,6 +197,7 @@ struct Hold {
     holds: usize,
     deadline: i64,
     is_shared: bool,
+    permits: usize,
     since: usize,
 }
 
@@ -502,6 +508,8 @@ impl<'h> Checker<'h> {
                     ops[*op].keys.contains(key)
                         && !is_gone
                         && ops[*op].mode().is_some_and(Mode::is_shared) == grant.is_shared
+                        && ops[*op].mode().map(Mode::permits)
+                            == Some(self.history.events[grant.at].what.permits())
                         && if is_reentrant(op) {
                             is_behind(op) && (has_first || is_for_all(op) && came_before(op))
                         } else {
@@ -834,9 +842,13 @@ impl<'h> Checker<'h> {
         let op = &self.ops()[first];
         self.check_granted_request(at, op, deadline)?;
         let is_sure = grant.maybe.is_empty();
-        if let Some(Mode::Limit(limit)) = op.mode()
+        let permits = self.history.events[at].what.permits();
+        if is_sure && op.mode().map(Mode::permits) != Some(permits) {
+            return self.wrong(Rule::InPart, at, &format!("not the permits of {op:?}"));
+        }
+        if let Some(Mode::Limit(limit, _)) = op.mode()
             && is_sure
-            && beside.len() >= limit
+            && beside.iter().map(|hold| hold.permits).sum::<usize>() + permits > limit
         {
             return self.wrong(Rule::OverLimit, at, &format!("beside {beside:?}"));
         }
@@ -864,6 +876,7 @@ impl<'h> Checker<'h> {
             self.counts.waited += waited;
             self.counts.shared += waited * usize::from(is_shared && !beside.is_empty());
             self.counts.several += waited * usize::from(op.keys.len() > 1);
+            self.counts.permits += usize::from(permits > 1);
             self.counts.expired += usize::from(has_expired || has_made_room);
             self.counts.kept += usize::from(waited == 1 && op.request.is_some());
         }
@@ -874,6 +887,7 @@ impl<'h> Checker<'h> {
             holds: count,
             deadline,
             is_shared,
+            permits,
             since: at,
         });
         Ok(())
@@ -940,6 +954,9 @@ impl<'h> Checker<'h> {
         let Some(hold) = hold else {
             return self.wrong(Rule::Lost, at, "nobody's lease");
         };
+        if hold.permits != self.history.events[at].what.permits() {
+            return self.wrong(Rule::InPart, at, "not all permits were renewed");
+        }
         if let Some(running) = running
             && let op = &self.ops()[running.op]
             && let Kind::Renew { ttl } = op.kind
@@ -1076,6 +1093,7 @@ impl<'h> Checker<'h> {
                 .filter(|hold| hold.deadline >= self.low[at]);
             Room {
                 is_taken: lasting.clone().any(|hold| !hold.is_shared),
+                in_use: lasting.clone().map(|hold| hold.permits).sum(),
                 sharing: lasting.map(|hold| hold.owner.clone()).collect(),
             }
         });

@@ -10,6 +10,7 @@
 //!
 //! Each retry is recorded separately, under the same request id. That id also appears in the stream with the grant.
 
+use testkit::random::Random;
 use testkit::{Reply, Words};
 
 /// The lock keys. The history refers to them by index.
@@ -28,13 +29,27 @@ pub(super) enum Mode {
     /// Exclusive, with `LOCK.RACQUIRE`.
     Reentrant,
     Shared,
-    /// Shared among at most this many holders.
-    Limit(usize),
+    /// Shared, with a `LIMIT` and a number of `PERMITS`.
+    Limit(usize, usize),
 }
 
 impl Mode {
     pub(super) fn is_shared(self) -> bool {
-        matches!(self, Self::Shared | Self::Limit(_))
+        matches!(self, Self::Shared | Self::Limit(..))
+    }
+
+    /// The number of permits that the request asks for.
+    pub(super) fn permits(self) -> usize {
+        match self {
+            Self::Limit(_, permits) => permits,
+            _ => 1,
+        }
+    }
+
+    /// Picks a limit, and a number of permits within it.
+    pub(super) fn some_limit(random: &mut Random) -> Self {
+        let limit = 1 + random.below(6);
+        Self::Limit(limit, 1 + random.below(limit))
     }
 }
 
@@ -186,12 +201,15 @@ pub(super) enum What {
         owner: String,
         request: Option<usize>,
         deadline: i64,
+        permits: usize,
     },
     /// A share's deadline changed.
     ShareDeadline {
         key: usize,
         owner: String,
         deadline: i64,
+        /// How many permits got the new deadline.
+        permits: usize,
     },
     /// A key's deadline changed.
     KeyDeadline { key: usize, deadline: i64 },
@@ -199,6 +217,16 @@ pub(super) enum What {
     Unshared { key: usize, owner: String },
     /// A lock's key was deleted or has expired.
     Deleted { key: usize },
+}
+
+impl What {
+    /// How many permits a grant or a renewal wrote. An exclusive lock counts as one.
+    pub(super) fn permits(&self) -> usize {
+        match self {
+            Self::Share { permits, .. } | Self::ShareDeadline { permits, .. } => *permits,
+            _ => 1,
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -322,19 +350,29 @@ fn read_command(name: &str, command: &Words) -> Vec<What> {
 /// Parses a `ZADD` as a new or renewed share.
 fn read_shares(key: usize, command: &Words) -> What {
     let (mut token, mut holder, mut request) = (None, None, None);
+    // The deadlines of the `p:` members.
+    let mut several = Vec::new();
     for index in (2..command.len()).step_by(2) {
-        let (score, member) = (command.int(index), command.text(index + 1));
+        let member = command.text(index + 1);
         if let Some(owner) = member.strip_prefix("o:") {
-            holder = Some((owner.to_owned(), score));
+            holder = Some((owner.to_owned(), index));
+        } else if member.starts_with("p:") {
+            several.push(command.int(index));
         } else if let Some(owner) = member.strip_prefix("t:") {
-            token = Some((owner.to_owned(), -score));
+            token = Some((owner.to_owned(), -command.int(index)));
         } else if let Some(of) = member.strip_prefix("r:") {
             request = of.split(':').nth(1).map(number_of);
         } else {
-            assert!(member == "lk1s" && score == 0, "{command}");
+            assert!(member == "lk1s" && command.int(index) == 0, "{command}");
         }
     }
-    let (owner, deadline) = holder.unwrap_or_else(|| panic!("nobody's share: {command}"));
+    let (owner, index) = holder.unwrap_or_else(|| panic!("nobody's share: {command}"));
+    let deadline = several
+        .first()
+        .copied()
+        .unwrap_or_else(|| command.int(index));
+    assert!(several.iter().all(|other| *other == deadline), "{command}");
+    let permits = several.len().max(1);
     match token {
         Some((other, token)) => {
             assert_eq!(other, owner, "{command}");
@@ -344,12 +382,14 @@ fn read_shares(key: usize, command: &Words) -> What {
                 owner,
                 request,
                 deadline,
+                permits,
             }
         }
         None => What::ShareDeadline {
             key,
             owner,
             deadline,
+            permits,
         },
     }
 }
@@ -358,7 +398,7 @@ fn read_shares(key: usize, command: &Words) -> What {
 fn read_members(key: usize, command: &Words) -> Vec<What> {
     let members: Vec<&str> = (2..command.len())
         .map(|index| command.text(index))
-        .filter(|member| !member.starts_with("r:"))
+        .filter(|member| !member.starts_with("r:") && !member.starts_with("p:"))
         .collect();
     let owners: Vec<&str> = members
         .iter()

@@ -172,7 +172,7 @@ impl Visitors {
                 0..4 => Mode::Exclusive,
                 4 => Mode::Reentrant,
                 5..8 => Mode::Shared,
-                _ => Mode::Limit(1 + random.below(4)),
+                _ => Mode::some_limit(random),
             },
             ttl: if random.chance(80) {
                 LONG
