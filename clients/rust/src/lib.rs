@@ -30,7 +30,9 @@ mod transport;
 
 pub use adapter::Source;
 pub use api::{Lock, LockGuard, Locks, MultiLock, MultiLockGuard};
+pub use protocol::{AcquisitionEvent, AcquisitionOutcome, Event, HoldEvent, HoldOutcome};
 pub use protocol::{Error, HolderInfo, LockInfo};
+pub use transport::ListenerId;
 
 /// The release of redis-lock that this package belongs to.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -10,8 +10,9 @@ use tokio::runtime::Handle;
 use tokio::time::{timeout, timeout_at};
 
 use super::locks::Locks;
-use crate::lease::{Lease, Renewal, let_renewals_run, schedule, start_task};
-use crate::protocol::{Error, MAX_TIME, round_down};
+use super::report::AcquisitionReport;
+use crate::lease::{DeliverOn, Lease, Renewal, let_renewals_run, schedule, start_task};
+use crate::protocol::{Error, HoldOutcome, MAX_TIME, round_down};
 use crate::transport::Session;
 
 /// A lock that is held. It is renewed until it is released, unless its lease is fixed, and dropping
@@ -34,7 +35,11 @@ struct Hold {
 }
 
 impl LockGuard {
-    pub(super) async fn new(locks: &Locks, lease: Arc<Lease>) -> Self {
+    pub(super) async fn new(
+        locks: &Locks,
+        lease: Arc<Lease>,
+        report: AcquisitionReport<'_>,
+    ) -> Self {
         #[cfg(feature = "testing")]
         lease.watch_for_revocation();
         let runtime = Handle::current();
@@ -45,6 +50,8 @@ impl LockGuard {
             needs_release: true,
         });
         schedule(&lease, &hold.runtime).await;
+        // Nothing is awaited after this report, so the caller is sure to get a reported grant.
+        report.granted(&lease);
         Self { lease, hold }
     }
 
@@ -176,6 +183,8 @@ impl LockGuard {
             .ok_or(Error::Invalid("a re-entered lock cannot be exported"))?;
         let handle = self.lease.export().await?;
         hold.needs_release = false;
+        self.lease
+            .report(HoldOutcome::Exported, None, DeliverOn::Caller);
         Ok(handle.to_string())
     }
 
@@ -198,6 +207,7 @@ impl LockGuard {
             return self.lease.check().and(Err(Error::Lost));
         };
         hold.needs_release = false;
+        self.lease.report_release(&outcome, DeliverOn::Caller);
         outcome
     }
 
@@ -206,8 +216,10 @@ impl LockGuard {
     pub(super) async fn give_up(self) {
         if let Some(mut hold) = Arc::into_inner(self.hold) {
             self.lease.begin_release();
-            let _ = timeout(self.lease.ttl(), self.lease.release()).await;
+            let release = release_and_report(&self.lease, DeliverOn::Caller);
+            let _ = timeout(self.lease.ttl(), release).await;
             hold.needs_release = false;
+            drop(Releasing(self.lease));
         }
     }
 }
@@ -216,10 +228,41 @@ impl Drop for Hold {
     fn drop(&mut self) {
         if self.needs_release {
             self.lease.begin_release();
-            let lease = self.lease.clone();
-            let release = async move { lease.release().await };
+            let releasing = Releasing(self.lease.clone());
+            let release = async move {
+                release_and_report(&releasing.0, DeliverOn::Background).await;
+                drop(releasing);
+            };
             self.session
                 .clean_up(&self.runtime, self.lease.ttl(), release);
+        }
+    }
+}
+
+/// Releases a lock for which no caller awaits the result, and tells the listeners instead. The
+/// release goes on after a loss, because the server may still have the lock.
+async fn release_and_report(lease: &Arc<Lease>, thread: DeliverOn) {
+    let mut release = pin!(lease.release());
+    if lease.is_observed()
+        && let Ok(result) = lease.while_held(&mut release).await
+    {
+        lease.report_release(&result, thread);
+    } else {
+        let _ = release.await;
+    }
+}
+
+/// A lease whose release may be cut short by a timeout or by the end of its runtime. When it is
+/// dropped, it sends the hold's event if the release has not done so.
+struct Releasing(Arc<Lease>);
+
+impl Drop for Releasing {
+    fn drop(&mut self) {
+        // If the lease has expired, `check` reports the loss.
+        if self.0.is_observed() && self.0.check().is_ok() {
+            let cause = Some("its release did not finish".to_owned());
+            self.0
+                .report(HoldOutcome::Abandoned, cause, DeliverOn::Background);
         }
     }
 }

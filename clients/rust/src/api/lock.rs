@@ -7,6 +7,7 @@ use tokio::sync::watch;
 
 use super::guard::LockGuard;
 use super::locks::Locks;
+use super::report::AcquisitionReport;
 use crate::acquire::{Acquisition, QuorumAcquisition};
 use crate::lease::Lease;
 use crate::protocol::{Error, GRACE, Holder, MAX_TIME, Mode, Settings, random_id, round_down};
@@ -228,10 +229,10 @@ impl Lock {
     }
 
     async fn acquire_within(&self, locks: &Locks, wait: Duration) -> Result<LockGuard, Error> {
-        let lease = self
+        let (lease, report) = self
             .lease_for(locks, &self.key, self.choose_owner(), wait, None)
             .await?;
-        Ok(LockGuard::new(locks, lease).await)
+        Ok(LockGuard::new(locks, lease, report).await)
     }
 
     pub(super) fn choose_owner(&self) -> String {
@@ -276,16 +277,17 @@ impl Lock {
 
     /// Acquires any key with the settings of this lock. On a server, `unfinished` is kept until
     /// the place is given up, also if this future is dropped.
-    pub(super) async fn lease_for(
+    pub(super) async fn lease_for<'a>(
         &self,
-        locks: &Locks,
-        key: &str,
+        locks: &'a Locks,
+        key: &'a str,
         owner: String,
         wait: Duration,
         unfinished: Option<watch::Receiver<()>>,
-    ) -> Result<Arc<Lease>, Error> {
+    ) -> Result<(Arc<Lease>, AcquisitionReport<'a>), Error> {
         let (settings, mode) = (self.checked_settings()?, self.checked_mode()?);
         let session = &locks.session;
+        let report = AcquisitionReport::begin(&session.events, key);
         let holder = Holder {
             key: key.to_owned(),
             owner,
@@ -317,10 +319,14 @@ impl Lock {
                 }
             }
         };
-        tokio::select! {
+        let outcome = tokio::select! {
             biased;
             _ = is_closed.wait_for(|is_closed| *is_closed) => Err(Error::Closed),
             outcome = acquisition => outcome,
+        };
+        match outcome {
+            Ok(lease) => Ok((lease, report)),
+            Err(error) => Err(report.failed(error)),
         }
     }
 }

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use redis::aio::ConnectionLike;
 
 use super::guard::LockGuard;
+use super::report::AcquisitionReport;
 #[cfg(feature = "cluster")]
 use crate::adapter::ClusterAdapter;
 use crate::adapter::{Source, SourceAdapter};
 use crate::lease::Handle;
-use crate::protocol::{Error, HolderInfo, LockInfo, decode_held, random_id};
-use crate::transport::{CALL_TIMEOUT, Coordinators, Lane, Route, Session};
+use crate::protocol::{Error, Event, HolderInfo, LockInfo, decode_held, random_id};
+use crate::transport::{CALL_TIMEOUT, Coordinators, Lane, ListenerId, Route, Session};
 
 /// The connections that the locks of a process use: one for commands, and one for notifications
 /// while somebody waits.
@@ -83,11 +84,49 @@ impl Locks {
         let handle = Handle::parse(handle).ok_or(Error::Invalid(
             "the handle is malformed, or its key or owner is not UTF-8",
         ))?;
+        let report = AcquisitionReport::begin(&self.session.events, &handle.holder.key);
         if *self.session.is_closed.borrow() {
-            return Err(Error::Closed);
+            return Err(report.failed(Error::Closed));
         }
-        let lease = handle.resume(self.session.route.clone()).await?;
-        Ok(LockGuard::new(self, lease).await)
+        match handle.resume(self.session.route.clone()).await {
+            Ok(lease) => Ok(LockGuard::new(self, lease, report).await),
+            Err(error) => Err(report.failed(error)),
+        }
+    }
+
+    /// Calls `listener` whenever an acquisition or a hold ends, on this `Locks` or any of its
+    /// clones. A lock that is held already may end without an event.
+    ///
+    /// The listener runs in the calling task when an acquisition ends, and when `release` or
+    /// `export` ends a hold. A span that it starts then joins the caller's trace. Like any code in
+    /// a task, it must not block there.
+    ///
+    /// Losses and the releases of dropped guards are delivered on a separate thread, where a slow
+    /// listener delays no renewal. Up to 1,024 events wait for that thread, and further ones are
+    /// dropped with a warning.
+    ///
+    /// A panic in a listener is logged, and affects neither the lock nor other listeners. To
+    /// acquire a lock from a listener, spawn a task. A listener that owns a clone of this `Locks`
+    /// keeps its connections open until the listener is removed.
+    ///
+    /// ```
+    /// # use redis_lock_client::{Event, Locks};
+    /// # fn example(locks: Locks) {
+    /// locks.add_listener(|event| {
+    ///     if let Event::Hold(hold) = event {
+    ///         println!("{:?} was {} after {:?}", hold.key, hold.outcome.as_str(), hold.held);
+    ///     }
+    /// });
+    /// # }
+    /// ```
+    pub fn add_listener(&self, listener: impl Fn(Event<'_>) + Send + Sync + 'static) -> ListenerId {
+        self.session.events.add(Arc::new(listener))
+    }
+
+    /// Removes a listener, and returns whether this `Locks` had it. The listener may still receive
+    /// an event whose delivery has begun on another thread.
+    pub fn remove_listener(&self, id: ListenerId) -> bool {
+        self.session.events.remove(id)
     }
 
     /// Tells whether a lock is held, by whom, and for how long.
@@ -133,8 +172,8 @@ impl Locks {
     }
 
     /// Fails waiting and later calls of `acquire` with [`Error::Closed`](crate::Error::Closed), for
-    /// all clones. Waits up to a second until their places are given up and dropped guards are
-    /// released.
+    /// all clones. Waits up to a second until those calls have left the server's queues, dropped
+    /// guards are released, and pending events are delivered.
     ///
     /// Locks that are held stay held until their release.
     pub async fn close(&self) {

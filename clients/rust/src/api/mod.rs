@@ -5,6 +5,7 @@ mod lock;
 mod locks;
 mod multi_guard;
 mod multi_lock;
+mod report;
 
 pub use guard::LockGuard;
 pub use lock::Lock;

@@ -191,12 +191,12 @@ impl MultiLock {
             let acquisition = self
                 .template
                 .lease_for(locks, key, owner.clone(), wait, unfinished);
-            let lease = tokio::select! {
+            let (lease, report) = tokio::select! {
                 biased;
                 outcome = acquisition => outcome?,
                 Some(()) = losses.next() => return Err(Error::Lost),
             };
-            let guard = LockGuard::new(locks, lease).await;
+            let guard = LockGuard::new(locks, lease, report).await;
             let lease = guard.lease.clone();
             losses.push(async move { lease.lost().await });
             guards.insert(key.clone(), guard);

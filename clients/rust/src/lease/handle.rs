@@ -54,7 +54,7 @@ impl Handle {
     }
 
     /// Starts the lease anew, so that the clocks of two processes need not be compared.
-    pub(crate) async fn resume(self, route: Route) -> Result<Arc<Lease>, Error> {
+    pub(crate) async fn resume(&self, route: Route) -> Result<Arc<Lease>, Error> {
         match (self.is_quorum, route.is_quorum()) {
             (true, false) => return Err(Error::Invalid("the handle is for a quorum")),
             (false, true) => return Err(Error::Invalid("the handle is not for a quorum")),
@@ -73,7 +73,7 @@ impl Handle {
         let unanswered = (last.is_repeat && !self.is_quorum).then_some(settings.ttl);
         let cap = self.cap.into_iter().chain(unanswered).min();
         let term = Term::confirmed(*settings, last.sent, validity, cap);
-        let lease = Lease::new(route, self.holder, self.token, term);
+        let lease = Lease::new(route, self.holder.clone(), self.token, term);
         lease.check()?;
         Ok(lease)
     }

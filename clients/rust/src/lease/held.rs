@@ -14,14 +14,17 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::alarm::Awake;
 use super::handle::Handle;
+use super::report::{DeliverOn, HoldReport};
 use super::term::Term;
 use crate::protocol::{
-    Error, Holder, MIN_BACKOFF, Settings, allowed_ttl, decode_held, is_no_reply, round_up, with_ttl,
+    Error, HoldOutcome, Holder, MIN_BACKOFF, Settings, allowed_ttl, decode_held, is_no_reply,
+    round_up, with_ttl,
 };
 use crate::runtime::{locked, timeout_while_running};
 use crate::transport::{Lane, Route};
 
 const NOT_HELD: &str = "the server no longer has it";
+const RUNTIME_ENDED: &str = "its runtime has ended";
 
 pub(crate) struct Lease {
     pub(crate) holder: Holder,
@@ -49,6 +52,8 @@ struct State {
     /// The last failure of a renewal or release that says more than a timeout.
     cause: Option<RedisError>,
     loss_cause: Option<String>,
+    /// The hold's event until it is sent. `None` if there was no listener at the grant.
+    report: Option<Box<HoldReport>>,
 }
 
 /// Why a renewal is sent.
@@ -74,6 +79,7 @@ impl Lease {
                 has_task: false,
                 cause: None,
                 loss_cause: None,
+                report: None,
             }),
             turn: tokio::sync::Mutex::default(),
             extending: tokio::sync::Mutex::default(),
@@ -172,7 +178,7 @@ impl Lease {
     pub(crate) fn abandon(&self) {
         let state = locked(&self.state);
         if !state.is_releasing {
-            self.lose(state, "its runtime has ended");
+            self.lose(state, RUNTIME_ENDED);
         }
     }
 
@@ -406,11 +412,58 @@ impl Lease {
     fn lose(&self, mut state: MutexGuard<'_, State>, cause: impl Display) {
         if !mem::replace(&mut state.is_over, true) {
             state.loss_cause = Some(cause.to_string());
+            let report = state.report.take();
             drop(state);
             self.loss.notify_waiters();
             log::warn!("lock {:?} was lost: {cause}", self.holder.key);
+            if let Some(report) = report {
+                report_loss(*report, cause.to_string());
+            }
         }
     }
+
+    /// Makes the lease send `report` when the hold ends, or at once if the lock is lost already.
+    pub(crate) fn observe(&self, report: HoldReport) {
+        let mut state = locked(&self.state);
+        if let Some(cause) = state.loss_cause.clone() {
+            drop(state);
+            report_loss(report, cause);
+        } else {
+            state.report = Some(Box::new(report));
+        }
+    }
+
+    /// Whether the listeners have yet to be told of the end of this hold.
+    pub(crate) fn is_observed(&self) -> bool {
+        locked(&self.state).report.is_some()
+    }
+
+    /// Tells the listeners how the hold ended, unless they have been told already.
+    pub(crate) fn report(&self, outcome: HoldOutcome, cause: Option<String>, thread: DeliverOn) {
+        let report = locked(&self.state).report.take();
+        if let Some(report) = report {
+            report.send(outcome, cause, thread);
+        }
+    }
+
+    /// Tells the listeners the result of `release`. A loss was reported when it was found.
+    pub(crate) fn report_release(&self, result: &Result<(), Error>, thread: DeliverOn) {
+        match result {
+            Ok(()) => self.report(HoldOutcome::Released, None, thread),
+            Err(Error::Lost) => {}
+            Err(error) => self.report(HoldOutcome::Abandoned, Some(error.to_string()), thread),
+        }
+    }
+}
+
+/// Always uses the background thread, because any code that reads the lease can find a loss. That
+/// includes renewals, and code that holds a mutex.
+fn report_loss(report: HoldReport, cause: String) {
+    let outcome = match cause.as_str() {
+        RUNTIME_ENDED => HoldOutcome::Abandoned,
+        _ => HoldOutcome::Lost,
+    };
+    report.send(outcome, Some(cause), DeliverOn::Background);
 }
 
 #[cfg(feature = "testing")]

@@ -2,6 +2,7 @@
 
 mod constants;
 mod error;
+mod event;
 mod info;
 mod wire;
 
@@ -11,6 +12,7 @@ pub(crate) use error::{
     allowed_ttl, cannot_serve, hides_cause, is_full, is_no_reply, is_transient, is_unknown_command,
     needs_lookup, no_reply, slow_link, timed_out, with_ttl,
 };
+pub use event::{AcquisitionEvent, AcquisitionOutcome, Event, HoldEvent, HoldOutcome};
 pub(crate) use info::{Fields, is_persistent_foreign_key};
 pub use info::{HolderInfo, LockInfo};
 pub(crate) use wire::*;

@@ -2,6 +2,7 @@
 
 mod backoff;
 mod coordinators;
+mod events;
 mod key_check;
 mod local_queue;
 mod outage;
@@ -17,6 +18,8 @@ mod ttl_limit;
 
 pub(crate) use backoff::Backoff;
 pub(crate) use coordinators::Coordinators;
+pub(crate) use events::Events;
+pub use events::ListenerId;
 pub(crate) use key_check::KEY_CHECK_DELAY;
 pub(crate) use local_queue::{Idle, LocalQueue};
 pub(crate) use room::Lane;

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::coordinators::Coordinators;
+use super::events::Events;
 use super::key_check::KeyChecker;
 use super::releaser::Releaser;
 use super::route::Route;
@@ -20,6 +21,7 @@ use crate::protocol::GRACE;
 
 pub(crate) struct Session {
     pub(crate) route: Route,
+    pub(crate) events: Arc<Events>,
     /// Unused over a quorum.
     pub(crate) key_checker: Arc<KeyChecker>,
     /// Used only over a quorum.
@@ -45,6 +47,7 @@ impl Session {
     fn with(route: Route) -> Arc<Self> {
         Arc::new(Self {
             route,
+            events: Arc::default(),
             key_checker: Arc::default(),
             releaser: Arc::default(),
             stranded: Arc::default(),
@@ -70,7 +73,11 @@ impl Session {
 
     pub(crate) async fn close(&self) {
         self.is_closed.send_replace(true);
-        let _ = timeout(GRACE, self.is_closed.closed()).await;
+        let finished = async {
+            self.is_closed.closed().await;
+            self.events.flush().await;
+        };
+        let _ = timeout(GRACE, finished).await;
         self.disconnect();
     }
 

@@ -2,6 +2,7 @@
 //! answers.
 
 mod churn;
+mod events;
 mod memory;
 mod several;
 
@@ -40,6 +41,7 @@ struct Application {
     connection: OnceCell<MultiplexedConnection>,
     /// By the id of their request.
     inspections: Mutex<HashMap<u64, LockInfo>>,
+    listeners: events::Listeners,
 }
 
 /// A request about a lock. One that makes a new guard brings the later requests for that.
@@ -119,12 +121,14 @@ async fn perform(application: &Application, request: &Value, mut later: Orders) 
         memory,
         connection,
         inspections,
+        listeners,
     } = application;
     let key = text(request, "key");
     match text(request, "op") {
         "occupy" | "revoke" | "set_reachable" | "held_keys" => {
             return Ok(memory::control(memory, request));
         }
+        "observe" | "events" | "unobserve" => return Ok(listeners.control(locks, request)),
         "acquire" if request["keys"].is_array() => {
             return several::acquire(locks, request, later).await;
         }
@@ -445,6 +449,7 @@ async fn connect(request: &Value) -> Option<Application> {
                     memory,
                     connection: OnceCell::new(),
                     inspections: Mutex::default(),
+                    listeners: events::Listeners::default(),
                 });
             }
             // redis-rs gives up after a second, which a busy machine can take.
