@@ -1,14 +1,15 @@
 //! Which coordinator is in use, and one attempt on it.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use redis::{Cmd, RedisError, RedisResult, Value, make_extension_error};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
+use super::backlog::Backlog;
 use super::local_queue::LocalQueues;
 use super::outage::Outage;
 use super::pool::Pool;
@@ -16,8 +17,7 @@ use super::room::{Lane, Room, Ticket};
 use super::ttl_limit::TtlLimit;
 use crate::adapter::{Connection, Dialer};
 use crate::protocol::{ATTEMPT_TIMEOUT, Fields, cannot_serve, is_full, no_reply};
-use crate::runtime::timeout_while_running;
-use crate::runtime::{locked, within};
+use crate::runtime::{timeout_while_running, within};
 
 /// With a silent node, each probe takes the coordinator's whole node timeout. Those of many keys
 /// would use up the connections.
@@ -37,8 +37,7 @@ pub(crate) struct Coordinators {
     pub(crate) queues: LocalQueues,
     pub(super) ttl_limit: TtlLimit,
     pub(crate) outage: Outage,
-    /// A `ttl` after the last late renewal. Until then, another one is no news.
-    behind_until: Mutex<Option<Instant>>,
+    pub(super) backlog: Backlog,
 }
 
 /// An open connection for one attempt. Dropping it ends the request on the coordinator.
@@ -47,8 +46,6 @@ pub(crate) struct Reservation<'a> {
     pub(crate) index: usize,
     lane: Lane,
     limit: Duration,
-    /// For room.
-    pub(super) waited: Duration,
     connection: Box<dyn Connection>,
     _ticket: Ticket,
 }
@@ -68,7 +65,7 @@ impl Coordinators {
             queues: LocalQueues::default(),
             ttl_limit: TtlLimit::default(),
             outage: Outage::default(),
-            behind_until: Mutex::default(),
+            backlog: Backlog::default(),
         }
     }
 
@@ -109,7 +106,6 @@ impl Coordinators {
         lane: Lane,
         limit: Duration,
     ) -> RedisResult<Reservation<'_>> {
-        let began = Instant::now();
         let choose = || fixed.unwrap_or_else(|| self.current());
         loop {
             let index = choose();
@@ -119,16 +115,16 @@ impl Coordinators {
             if index != choose() {
                 continue;
             }
-            let waited = began.elapsed();
+            let began = Instant::now();
             let (connection, ticket) = within(limit, coordinator.pool.take(ticket))
                 .await
+                .inspect_err(|_| self.outage.note_failure(began))
                 .inspect_err(report)?;
             return Ok(Reservation {
                 coordinators: self,
                 index,
                 lane,
                 limit,
-                waited,
                 connection,
                 _ticket: ticket,
             });
@@ -153,21 +149,6 @@ impl Coordinators {
             coordinator.failed_probe.notify_waiters();
         }
         reply
-    }
-
-    /// Warns when a renewal has waited for a connection for half of the time between two.
-    pub(super) fn note_renewal(&self, waited: Duration, ttl: Duration) {
-        if waited <= ttl / 6 {
-            return;
-        }
-        let now = Instant::now();
-        let last = locked(&self.behind_until).replace(now + ttl);
-        if last.is_none_or(|until| until < now) {
-            log::warn!(
-                "renewals are falling behind, locks may be lost: one waited {waited:.0?} for a \
-                 connection to the coordinator. Hold fewer locks, or raise their ttl"
-            );
-        }
     }
 
     pub(super) fn close_idle(&self) {
@@ -197,6 +178,7 @@ impl Reservation<'_> {
     pub(crate) async fn send(mut self, command: &Cmd) -> RedisResult<Value> {
         let (coordinators, index) = (self.coordinators, self.index);
         let coordinator = &coordinators.all[index];
+        let began = Instant::now();
         let mut reply = within(self.limit, self.connection.send(command)).await;
         if reply.as_ref().is_err_and(|error| error.code().is_none()) {
             // Its other connections are probably dead too.
@@ -213,7 +195,12 @@ impl Reservation<'_> {
         }
         match &reply {
             Ok(_) => coordinators.outage.end(),
-            Err(error) => coordinators.report(index, error),
+            Err(error) => {
+                if cannot_serve(error) {
+                    coordinators.outage.note_failure(began);
+                }
+                coordinators.report(index, error);
+            }
         }
         reply
     }

@@ -1,5 +1,6 @@
 //! Bounds, retries, connections and the subscriber.
 
+mod backlog;
 mod backoff;
 mod coordinators;
 mod events;

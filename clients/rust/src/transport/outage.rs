@@ -1,6 +1,7 @@
 //! An outage of a server or quorum is logged once, however many wait, and its cause is looked for.
 
 use std::sync::Mutex;
+use std::time::Duration;
 
 use redis::RedisError;
 use tokio::time::Instant;
@@ -15,15 +16,56 @@ pub(crate) struct Outage(Mutex<State>);
 #[derive(Default)]
 struct State {
     last_reply: Option<Instant>,
+    /// Whether a request has failed without any other getting a reply, and the server has not
+    /// answered since.
+    is_down: bool,
+    /// When the server answered again after it was last down.
+    recovered: Option<Instant>,
     is_reported: bool,
     last_diagnosis: Option<Instant>,
     /// Why a new connection failed, if no reply has come since.
     diagnosis: Option<RedisError>,
 }
 
+impl State {
+    fn recover(&mut self) {
+        if std::mem::take(&mut self.is_down) {
+            self.recovered = Some(Instant::now());
+        }
+    }
+}
+
 impl Outage {
+    /// Records that a request has failed. The server counts as down unless it has replied to
+    /// another request since `began`.
+    pub(super) fn note_failure(&self, began: Instant) {
+        let mut state = locked(&self.0);
+        state.is_down |= state.last_reply <= Some(began);
+    }
+
+    /// Records that the server has accepted a new connection.
+    pub(super) fn note_reconnection(&self) {
+        locked(&self.0).recover();
+    }
+
+    /// The time from `began`, or from the end of a later outage, to the server's last reply. It is
+    /// zero for one attempt timeout after an outage, because requests that were sent during the
+    /// outage can occupy their slots for that long.
+    pub(super) fn time_with_replies_since(&self, began: Instant) -> Duration {
+        let state = locked(&self.0);
+        match (state.last_reply, state.recovered) {
+            _ if state.is_down => Duration::ZERO,
+            (Some(last), None) => last.saturating_duration_since(began),
+            (Some(last), Some(recovered)) if last > recovered + ATTEMPT_TIMEOUT => {
+                last.saturating_duration_since(began.max(recovered))
+            }
+            _ => Duration::ZERO,
+        }
+    }
+
     pub(super) fn end(&self) {
         let mut state = locked(&self.0);
+        state.recover();
         state.last_reply = Some(Instant::now());
         (state.is_reported, state.diagnosis) = (false, None);
     }

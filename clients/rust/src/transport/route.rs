@@ -105,15 +105,34 @@ impl Route {
         lane: Lane,
         available: Duration,
     ) -> RedisResult<Slot<'_>> {
+        if lane != Lane::Renewal {
+            return self.wait_for_slot(key, lane, available).await;
+        }
+        // The future is boxed to keep those of acquisitions and releases small.
+        Box::pin(async {
+            let slot = self.wait_for_slot(key, lane, available);
+            match self {
+                Self::Server(transport, _) => {
+                    let outage = transport.outage_of(key);
+                    transport.backlog.watch(&outage, available, slot).await
+                }
+                Self::Quorum(quorum) => quorum.backlog.watch(&quorum.outage, available, slot).await,
+            }
+        })
+        .await
+    }
+
+    async fn wait_for_slot(
+        &self,
+        key: &str,
+        lane: Lane,
+        available: Duration,
+    ) -> RedisResult<Slot<'_>> {
         Ok(match self {
             Self::Server(transport, _) => Slot::Server(transport, transport.admit(key, lane).await),
             Self::Quorum(coordinators) => {
                 let limit = (available / 4).clamp(MIN_QUORUM_TIMEOUT, ATTEMPT_TIMEOUT);
-                let reservation = Box::pin(coordinators.reserve(None, lane, limit)).await?;
-                if lane == Lane::Renewal {
-                    coordinators.note_renewal(reservation.waited, available);
-                }
-                Slot::Quorum(reservation)
+                Slot::Quorum(Box::pin(coordinators.reserve(None, lane, limit)).await?)
             }
         })
     }

@@ -13,6 +13,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
+use super::backlog::Backlog;
 use super::outage::Outage;
 use super::room::Lane;
 use super::ttl_limit::TtlLimit;
@@ -62,6 +63,7 @@ pub(crate) struct Transport {
     /// Notified at the first reply over a new connection, which may lead to another server.
     pub(crate) moved: Notify,
     pub(super) ttl_limit: TtlLimit,
+    pub(super) backlog: Backlog,
     lanes: Mutex<BTreeMap<(usize, Lane), Arc<Semaphore>>>,
     lookups: Mutex<Lookups>,
     outages: Mutex<BTreeMap<usize, Arc<Outage>>>,
@@ -73,6 +75,7 @@ impl Transport {
             adapter,
             moved: Notify::new(),
             ttl_limit: TtlLimit::default(),
+            backlog: Backlog::default(),
             lanes: Mutex::default(),
             lookups: Mutex::new(Lookups {
                 runtime: Handle::try_current().ok(),
@@ -126,6 +129,14 @@ impl Transport {
         }
         if !reply.as_ref().is_err_and(is_transient) {
             locked(&self.outages).entry(server).or_default().end();
+        } else if began.elapsed() >= ATTEMPT_TIMEOUT
+            || generation == locked(&self.lookups).generation
+        {
+            // An early failure on a connection that has been replaced is no sign of an outage.
+            locked(&self.outages)
+                .entry(server)
+                .or_default()
+                .note_failure(began);
         }
         let mut lookups = locked(&self.lookups);
         match reply {
@@ -202,6 +213,12 @@ impl Transport {
         lookups.task = Some(tokio::spawn(async move {
             sleep_until(start).await;
             let outcome = within(CONNECT_TIMEOUT, transport.adapter.look_up_primary()).await;
+            // Over a slow link, the new connection is the first proof that the server is up.
+            if matches!(outcome, Ok(true)) {
+                locked(&transport.outages)
+                    .values()
+                    .for_each(|outage| outage.note_reconnection());
+            }
             let mut lookups = locked(&transport.lookups);
             if let Ok(moves_subscriber) = outcome {
                 lookups.generation += 1;

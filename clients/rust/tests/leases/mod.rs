@@ -2,6 +2,7 @@
 //! because it takes the place of the adapter.
 
 mod application;
+mod backlog;
 mod first_lease;
 mod guard;
 mod releaser;
