@@ -1,4 +1,4 @@
-//! Mutexes, and timeouts that allow for a busy tokio runtime.
+//! Helpers for locking mutexes, and for timeouts that tolerate a blocked tokio runtime.
 
 use std::pin::pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,13 +9,14 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::protocol::no_reply;
 
-/// Ignores poisoning, because destructors lock too and must not panic.
+/// Locks a mutex and ignores poisoning, because destructors call this too and must not panic.
 pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Like `timeout`, but time in which the task could not run counts only up to a slice. So after a
-/// blocked runtime, the connection's task still gets to read a reply that has arrived.
+/// Like `timeout`, but a period in which the runtime was blocked counts as 100 ms at most. After
+/// such a period, the connection's task thus still has time to read a reply that has already
+/// arrived.
 pub(crate) async fn timeout_while_running<T>(
     limit: Duration,
     call: impl Future<Output = T>,
@@ -29,7 +30,8 @@ pub(crate) async fn timeout_while_running<T>(
             return Some(outcome);
         }
         let elapsed = began.elapsed();
-        // A late last slice is repeated, each time shorter.
+        // If the timer fired late, the runtime was blocked. Count no more than half of the time
+        // left, down to `TIMER_LAG`, so that even a late final slice is followed by a shorter one.
         let counted = if elapsed > slice + TIMER_LAG {
             slice.min(left / 2).max(TIMER_LAG)
         } else {

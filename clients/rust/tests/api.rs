@@ -9,9 +9,10 @@ use std::path::Path;
 use regex_lite::Regex;
 use source::files;
 
-/// The declarations in rustfmt's layout that are `pub`, or part of a public enum or trait, and the
-/// traits that public types derive or implement. The lint `unreachable_pub` keeps all of them
-/// reachable. The usual tools need a nightly compiler.
+/// Extracts the public API from the source text: `pub` declarations, the members of public enums
+/// and traits, and the traits that public types implement. It relies on rustfmt's layout, and on
+/// the lint `unreachable_pub` to ensure that every `pub` item is exported. The usual tools for this
+/// need a nightly compiler.
 fn public_api() -> BTreeSet<String> {
     let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
     let code: String = files(Path::new("src"))
@@ -72,7 +73,8 @@ fn public_api() -> BTreeSet<String> {
     api
 }
 
-/// A line of `api.txt` is a promise: add lines, and neither change nor remove one.
+/// Each line of `api.txt` is a promise to users. Add lines for new items, but never change or
+/// remove one.
 #[test]
 fn the_public_api_is_that_on_file() {
     let listed: BTreeSet<_> = include_str!("../api.txt")

@@ -1,4 +1,4 @@
-//! A task that computes, on a runtime whose other workers are idle.
+//! Tests that locks are renewed while one task blocks its worker and the other workers are idle.
 
 mod server;
 
@@ -19,7 +19,7 @@ fn runtime() -> Runtime {
     builder.worker_threads(4).enable_all().build().unwrap()
 }
 
-/// Blocks its worker until the lock is renewed or lost.
+/// Simulates a long computation: blocks the current worker until the lock is renewed or lost.
 fn compute(lock: &LockGuard) {
     let end = lock.expires_at().unwrap();
     while lock.expires_at() == Some(end) && Instant::now() < end {
@@ -31,7 +31,8 @@ fn compute(lock: &LockGuard) {
 async fn a_task_that_computes_keeps_its_lock() {
     let server = Server::start();
     let ttl = Duration::from_secs(3);
-    // What woke the task last decides which worker it blocks.
+    // The event that last woke the task determines which worker it blocks, so test each kind of
+    // event.
     let cases = ["grant", "timer", "extension"].map(|key| {
         let client = redis::Client::open(server.url()).unwrap();
         async move {
@@ -54,7 +55,8 @@ async fn a_task_that_computes_keeps_its_lock() {
     }
 }
 
-/// The first runtime has opened the connection. Its task computes under a lock of the second.
+/// The connection belongs to the first runtime and the lock to the second. The lock must survive a
+/// blocking task on either runtime.
 #[test]
 fn a_lock_depends_on_no_other_runtime() {
     let server = Server::start();

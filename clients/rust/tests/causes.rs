@@ -1,4 +1,5 @@
-//! An error names its cause, and a coordinator that cannot serve is left.
+//! Tests that errors name their cause, and that requests move on from a coordinator that cannot
+//! serve.
 
 mod server;
 
@@ -14,7 +15,8 @@ use server::{Server, free_port};
 
 type Outcome = Result<(), Box<dyn std::error::Error>>;
 
-/// Neither a try nor an inspection may say only that no reply came.
+/// Asserts that `try_acquire` and `inspect` both fail with an error that contains `words`, rather
+/// than with a bare "no reply".
 async fn assert_cause(locks: &Locks, words: &str) {
     let lock = Lock::new("k");
     let (tried, inspected) = tokio::join!(lock.try_acquire(locks), locks.inspect("k"));
@@ -25,7 +27,7 @@ async fn assert_cause(locks: &Locks, words: &str) {
     }
 }
 
-/// The nodes give out IP addresses, and the certificate has only a name.
+/// The node announces an IP address, but its certificate contains only a host name.
 #[tokio::test]
 async fn a_certificate_that_a_cluster_connection_refuses() -> Outcome {
     let port = free_port();
@@ -56,7 +58,8 @@ async fn a_certificate_that_a_cluster_connection_refuses() -> Outcome {
     Ok(())
 }
 
-/// Like a server on a plain port, the listener accepts and waits for a command.
+/// The listener imitates a server without TLS: it accepts the connection and never answers the
+/// handshake.
 #[tokio::test]
 async fn tls_against_a_plain_port() -> Outcome {
     let listener = TcpListener::bind("127.0.0.1:0")?;

@@ -1,4 +1,4 @@
-//! The plan of the source.
+//! Tests that the source code respects the package's layers.
 
 mod source;
 
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use regex_lite::Regex;
 use source::files;
 
-/// Each uses only itself and those before it.
+/// The layers from bottom to top. Each may use only itself and the layers listed before it.
 const LAYERS: [&str; 8] = [
     "protocol",
     "runtime",
@@ -20,7 +20,7 @@ const LAYERS: [&str; 8] = [
     "testing",
 ];
 
-/// Each file of a layer, with that layer's index and the code without comments.
+/// Returns each source file with the index of its layer and its code without comments.
 fn sources() -> Vec<(PathBuf, usize, String)> {
     let comment = Regex::new("//.*").unwrap();
     let mut sources = Vec::new();
@@ -52,7 +52,8 @@ fn each_layer_uses_only_those_below() {
     }
 }
 
-/// The constructors of `Locks` take them, and pass them on.
+/// `api/locks.rs` is exempt, because the constructors of `Locks` accept clients and pass them to
+/// the adapters.
 #[test]
 fn only_adapters_know_the_clients_of_redis_rs() {
     let client =

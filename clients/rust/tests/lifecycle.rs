@@ -1,4 +1,5 @@
-//! Runtimes that block or end, and connections that the application implements.
+//! Tests with runtimes that block or shut down, and with connection types that the application
+//! implements.
 
 mod server;
 
@@ -20,7 +21,7 @@ async fn connect(server: &Server) -> RedisResult<Locks> {
     Ok(Locks::new(client, connection))
 }
 
-/// A connection of the application's own type, with one reply to everything.
+/// An application-defined connection that gives the same reply to every command.
 #[derive(Clone)]
 struct Replying(Value);
 

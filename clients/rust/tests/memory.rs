@@ -1,5 +1,5 @@
-//! Locks in memory under tokio's paused clock, and several keys as one lock. The conformance suite
-//! compares them with a real server.
+//! Tests `MemoryServer` and `MultiLock`, mostly on tokio's paused clock. The conformance suite
+//! checks that `MemoryServer` behaves like a real server.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ type Outcome = Result<(), Box<dyn std::error::Error>>;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The code under test in the README.
+/// The application code that the README's example test calls.
 async fn ship_order(locks: &Locks, order: u64) -> Result<(), Error> {
     let lock = Lock::new(format!("order:{order}")).wait(Duration::from_secs(5));
     lock.run(locks, async |_| Ok(())).await
@@ -31,7 +31,7 @@ async fn a_busy_order_is_not_shipped() {
     assert!(server.held_keys().is_empty());
 }
 
-/// Lets no time pass.
+/// Waits until `key` has one waiter, without advancing the paused clock.
 async fn until_one_waits(locks: &Locks, key: &str) {
     for _ in 0..100 {
         if locks.inspect(key).await.unwrap().waiters == Some(1) {

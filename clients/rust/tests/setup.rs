@@ -1,4 +1,5 @@
-//! A connection whose set-up fails is closed, and the application's connection stays open.
+//! Tests that a connection is closed if its setup fails, and that the application's connection
+//! stays open.
 
 mod server;
 
@@ -8,7 +9,7 @@ use server::{Server, wait_until};
 
 type Outcome = Result<(), Box<dyn std::error::Error>>;
 
-/// Does not count the connection that asks.
+/// Counts the server's connections, except for the one that sends this query.
 fn connections(server: &Server) -> usize {
     server.call::<String>(&["CLIENT", "LIST"]).lines().count() - 1
 }
@@ -29,7 +30,8 @@ async fn a_failed_handshake_with_a_coordinator_leaks_no_connection() -> Outcome 
 
 #[tokio::test]
 async fn a_failed_subscription_closes_only_its_own_connection() -> Outcome {
-    // Neither rule affects the connection that is open already.
+    // Each ACL rule makes the subscriber fail, but does not affect the connection that is open
+    // already.
     for (rule, errors) in [
         ("resetpass", "errorstat_WRONGPASS"),
         ("-subscribe", "errorstat_NOPERM"),

@@ -1,4 +1,5 @@
-//! On a multi-threaded runtime, a lease gets its task only when it has lasted for a moment.
+//! Tests when a lease gets its renewal task. On a multi-threaded runtime, that normally happens
+//! only after the lock has been held for a moment.
 
 use std::time::Duration;
 
@@ -11,7 +12,8 @@ type Outcome = Result<(), Box<dyn std::error::Error>>;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// The task that notices the end of the runtime, while leases wait for theirs.
+/// The alarm has one task of its own while leases wait for their renewal tasks. It detects a
+/// shutdown of the runtime.
 const OF_THE_ALARM: usize = 1;
 
 fn tasks() -> usize {

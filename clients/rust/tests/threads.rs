@@ -1,4 +1,4 @@
-//! Counts the threads of the process, so it is the only test of its program.
+//! This test counts the threads of the process, so it must be the only test in its program.
 
 #![cfg(target_os = "linux")]
 

@@ -1,4 +1,4 @@
-//! Sentinel, cluster and deadlocks as the reference shows them.
+//! Runs the examples for Sentinel, clusters and deadlocks from `REFERENCE.md`.
 
 mod server;
 

@@ -1,4 +1,4 @@
-//! One call's wait: on a server, or over a quorum.
+//! Acquires a lock for one call, either on a single server or over a quorum.
 
 mod quorum;
 mod server;

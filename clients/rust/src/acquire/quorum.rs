@@ -1,4 +1,4 @@
-//! One call of `acquire` over a quorum.
+//! Runs one call of `acquire` over a quorum, including its retries.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -21,20 +21,23 @@ use crate::transport::{CALL_TIMEOUT, Coordinators, Idle, Lane, LocalQueue, Sessi
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After so many probes in a row that find no reason to wait, a blocked connection counts as dead.
+/// A connection that waits in `BLOCK` counts as dead after this many consecutive probes have shown
+/// the lock as free, or as granted to the waiter itself.
 const SUSPICIOUS_PROBES: usize = 3;
 
-/// Older ones are left to their release in the background.
+/// How many unanswered attempts a call remembers, in order to release them before it reports the
+/// lock as busy. Older attempts are only released in the background.
 const REMEMBERED_ATTEMPTS: usize = 8;
 
-/// The lease that a wait asks for with `Lock::short_first_lease`. It has to outlast two rounds, the
-/// votes and a `SETTLE`, for each of which slow nodes may take 1.9 s.
+/// The lease that a waiting request asks for if `Lock::short_first_lease` is set. It must outlast
+/// the coordinator's two rounds with the nodes, the vote and `SETTLE`. With slow nodes each round
+/// can take 1.9 s.
 const SHORT_FIRST_LEASE: Duration = Duration::from_secs(5);
 
 enum Outcome {
     Granted(Arc<Lease>),
     Taken,
-    /// The lock was taken, but perhaps by an earlier attempt of this call.
+    /// The lock was taken, but its holder may have been an earlier attempt of this same call.
     Unclear,
 }
 
@@ -47,9 +50,10 @@ pub(crate) struct QuorumAcquisition<'a> {
     grace: Duration,
     is_endless: bool,
     has_short_first_lease: bool,
-    /// Whether a short first lease is being extended.
+    /// Whether a short first lease has been granted and is now being extended to the full `ttl`.
     is_confirming: Arc<AtomicBool>,
-    /// The owners of the last attempts whose replies were lost.
+    /// The owner names of this call's latest attempts that may have been granted although no reply
+    /// arrived.
     abandoned: VecDeque<String>,
 }
 
@@ -77,7 +81,8 @@ impl<'a> QuorumAcquisition<'a> {
         }
     }
 
-    /// Returns within the wait and the grace. Confirming a short first lease may add one request.
+    /// Acquires the lock, or fails once the wait and the grace period after it are over. Extending
+    /// a short first lease may take one more attempt timeout.
     pub(crate) async fn run(mut self) -> Result<Arc<Lease>, Error> {
         if matches!(self.mode, Mode::Limit { .. }) {
             return Err(Error::Unsupported(
@@ -92,7 +97,8 @@ impl<'a> QuorumAcquisition<'a> {
                 Err(_) if place.queue.is_contended.load(Ordering::Relaxed) => {
                     return Err(Error::Busy);
                 }
-                // Only a coordinator can say that the lock is busy.
+                // The wait ended in the local queue, but no coordinator has said that the lock is
+                // taken. Ask one below before reporting the lock as busy.
                 Err(_) => {}
             }
         }
@@ -147,7 +153,8 @@ impl<'a> QuorumAcquisition<'a> {
             match timeout_at(deadline, &mut attempts).await {
                 Ok(outcome) => Some(outcome),
                 Err(_) => match timeout_while_running(grace, &mut attempts).await {
-                    // The grant came in time, and the extra round must not cost the caller the lock.
+                    // The lock was granted in time, so allow extra time for the renewal that
+                    // extends its short first lease.
                     None if is_confirming.load(Ordering::Relaxed) => {
                         timeout_while_running(ATTEMPT_TIMEOUT, attempts).await
                     }
@@ -158,7 +165,8 @@ impl<'a> QuorumAcquisition<'a> {
         outcome.unwrap_or_else(|| Err(route.explain(&self.holder.key, cause).into()))
     }
 
-    /// Asks under a new owner, with `BLOCK` if it gets the queue's connection.
+    /// Sends one request for the lock under a new owner name. If `idle` is given, the request waits
+    /// with `BLOCK` on the local queue's connection.
     async fn attempt(&mut self, idle: Option<&mut Idle>, untried: u32) -> RedisResult<Outcome> {
         let mut attempt = Attempt::new(self);
         let blocks = idle.is_some();
@@ -177,7 +185,8 @@ impl<'a> QuorumAcquisition<'a> {
         }
         match decode_quorum_grant(&reply?)? {
             Some((token, _)) if blocks && self.waits_with_short_lease() => {
-                // If the nodes are too slow for the short lease, the next wait asks for the whole.
+                // Use the short lease only once. If the nodes are too slow to extend it in time,
+                // the next attempt asks for the full `ttl`.
                 self.has_short_first_lease = false;
                 self.is_confirming.store(true, Ordering::Relaxed);
                 let lease = attempt.confirm(token).await;
@@ -214,7 +223,8 @@ impl<'a> QuorumAcquisition<'a> {
     }
 
     async fn ask(&self, attempt: &mut Attempt<'_>, untried: u32) -> RedisResult<Value> {
-        // A silent coordinator must leave time for the others. The last one has the rest.
+        // Divide the remaining time among the untried coordinators, so that a silent one leaves
+        // time for the others. The last one gets a full attempt timeout.
         let left = (self.deadline + self.grace).saturating_duration_since(Instant::now());
         let limit = match untried {
             1 => ATTEMPT_TIMEOUT,
@@ -230,7 +240,8 @@ impl<'a> QuorumAcquisition<'a> {
             .await
     }
 
-    /// Owns the connection meanwhile, so that dropping this future ends the wait on the coordinator.
+    /// Sends a request with `BLOCK` and waits for the reply. The future owns the connection while
+    /// it waits, so dropping the future closes the connection and ends the wait on the coordinator.
     async fn block(
         &self,
         attempt: &mut Attempt<'_>,
@@ -256,7 +267,8 @@ impl<'a> QuorumAcquisition<'a> {
             biased;
             reply = connection.send(&command) => reply?,
             error = self.probe(index, &attempt.holder.owner) => {
-                // An error reply to a probe does not answer the attempt, which may still be granted.
+                // The probe failed, but the blocked request itself is unanswered and may still be
+                // granted.
                 attempt.request = Request::Failed;
                 return Err(error);
             }
@@ -265,7 +277,9 @@ impl<'a> QuorumAcquisition<'a> {
         Ok(reply)
     }
 
-    /// Returns when no reply to `BLOCK` is to be expected. Silence alone is what waiting looks like.
+    /// Inspects the lock once a second, and returns an error when the blocked request can no longer
+    /// be expected to get a reply. A timeout could not detect that, because a healthy wait is
+    /// silent too.
     async fn probe(&self, index: usize, owner: &str) -> RedisError {
         let key = &self.holder.key;
         let mut suspicious = 0;
@@ -290,7 +304,7 @@ impl<'a> QuorumAcquisition<'a> {
     }
 }
 
-/// How far the request of an attempt has got.
+/// The state of an attempt's request.
 #[derive(Clone, Copy)]
 enum Request {
     Unsent,
@@ -299,8 +313,8 @@ enum Request {
     Answered,
 }
 
-/// One `LOCK.QACQUIRE`. It cannot be sent again, but its owner is unique, so dropping it can
-/// release whatever it was granted.
+/// One `LOCK.QACQUIRE` request, which is not safe to resend. Each attempt has a unique owner name,
+/// so dropping the attempt can release a grant whose reply never arrived.
 struct Attempt<'a> {
     session: &'a Session,
     coordinators: &'a Coordinators,
@@ -308,9 +322,10 @@ struct Attempt<'a> {
     holder: Holder,
     request: Request,
     sent: Instant,
-    /// When the call times out. A drop before that is a cancellation.
+    /// When the whole call times out. If the attempt is dropped earlier, the caller has cancelled
+    /// it.
     call_end: Instant,
-    /// Whether the nodes may have a grant for the owner.
+    /// Whether the nodes may hold a grant for this attempt, which must then be released on drop.
     is_pending: bool,
 }
 
@@ -365,8 +380,9 @@ impl<'a> Attempt<'a> {
         }
     }
 
-    /// The validity counts from the request, since a reply can be late. So a wait uses it up, and
-    /// a renewal has to start it anew.
+    /// Turns a grant into a lease. The validity is counted from when the request was sent, because
+    /// the reply may have been delayed. Time spent waiting therefore uses up the validity, and
+    /// after a long wait a renewal restarts the lease.
     async fn accept(
         self,
         token: u64,
@@ -381,14 +397,16 @@ impl<'a> Attempt<'a> {
         self.into_lease(token, term)
     }
 
-    /// Extends a short first lease to the whole `ttl`. A request gets a quarter of the limit, which
-    /// is then as long as a holder's renewal gets, so the nodes may be just as slow.
+    /// Extends a short first lease to the full `ttl`. Each request may take a quarter of the time
+    /// limit passed here. That equals the timeout of an ordinary renewal, so equally slow nodes
+    /// work for both.
     async fn confirm(self, token: u64) -> RedisResult<Arc<Lease>> {
         let term = self.renew(token, 4 * ATTEMPT_TIMEOUT).await?;
         self.into_lease(token, term)
     }
 
-    /// Retries for `limit`, or for the `ttl` if that is less.
+    /// Renews the grant, and retries transient failures for `limit` or the `ttl`, whichever is
+    /// shorter.
     async fn renew(&self, token: u64, limit: Duration) -> RedisResult<Term> {
         let route = &self.session.route;
         let Holder {
@@ -420,7 +438,8 @@ impl<'a> Attempt<'a> {
         Ok(Lease::new(route, self.holder.clone(), token, term))
     }
 
-    /// Retries for a `ttl` at most. Returns whether the first request got a final reply.
+    /// Releases this attempt's grant, and retries for up to one `ttl`. The future returns whether
+    /// the coordinator gave a final reply without the need for a retry.
     fn release(&self) -> impl Future<Output = bool> + use<> {
         let route = self.session.route.clone();
         let Holder {
@@ -461,15 +480,16 @@ impl Drop for Attempt<'_> {
         let has_failed = self.has_failed();
         let was_in_flight = matches!(self.request, Request::InFlight { .. });
         let (releaser, route) = (session.releaser.clone(), session.route.clone());
-        // Closing does not wait for this task.
+        // This task is not registered with the session, so `Locks::close` does not wait for it.
         self.runtime.spawn(async move {
             sleep(ATTEMPT_TIMEOUT).await;
-            // A caller can cancel before a probe has noticed a partition, so the coordinator has
-            // to prove healthy by answering the first release.
+            // The caller may have cancelled before a probe could notice a network partition. So
+            // keep repeating the release unless the coordinator answered the first one.
             if has_failed || was_in_flight && is_healthy.try_recv() != Ok(true) {
                 releaser.add(route, key, owner);
             }
-            // The first release may have overtaken the request.
+            // Release once more, because the first release may have reached the nodes before the
+            // request for the lock did.
             second.await;
         });
     }

@@ -1,4 +1,4 @@
-//! The state of one call of `acquire`, however many requests that takes.
+//! Runs one call of `acquire` on a single server or a cluster, including its retries.
 
 use std::mem;
 use std::pin::pin;
@@ -24,10 +24,10 @@ use crate::transport::{
 
 #[derive(Clone, Copy, PartialEq)]
 enum Phase {
-    /// There is no subscription, and a free lock needs none.
+    /// The first request does not join the queue, so that a free lock needs no subscription.
     Trying,
     Waiting,
-    /// The caller's time is over.
+    /// The caller's wait is over, and the call is sending its last request.
     Leaving,
 }
 
@@ -38,7 +38,8 @@ struct Grant {
     arrived: Instant,
 }
 
-/// A long wait checks its key once, in the background.
+/// The state of the check that warns if the lock's key holds data. A call starts this check at most
+/// once, and only after a long wait.
 enum KeyCheck {
     Skipped,
     AwaitsQueue,
@@ -46,7 +47,8 @@ enum KeyCheck {
     Started(JoinHandle<()>),
 }
 
-/// Dropping it gives up its place or its grant in the background.
+/// The state of one call of `acquire`. Dropping it starts a background task that leaves the
+/// server's queue and releases any grant that the caller did not get.
 pub(crate) struct Acquisition<'a> {
     session: &'a Session,
     transport: &'a Arc<Transport>,
@@ -56,25 +58,29 @@ pub(crate) struct Acquisition<'a> {
     mode: Mode,
     keep: Duration,
     id: String,
-    /// When the id was first sent.
+    /// When the first request with the current `id` was sent.
     first_sent: Option<Instant>,
     phase: Phase,
-    /// The wait is zero. Such a call has no place, and with `QUEUE 0` a quiet server would answer
-    /// like a busy one.
+    /// Whether the wait is zero. Such a call never joins the queue. It also omits `QUEUE 0`,
+    /// because with that option a server in its quiet time replies as if the lock were taken.
     is_try: bool,
-    /// It has a minimum hold or a failover timeout, as scheduled jobs do.
+    /// Whether the lock has a minimum hold or a longer failover timeout, which suggests a scheduled
+    /// job.
     is_job: bool,
     listener: Arc<Listener>,
     waiter: Option<Waiter<'a>>,
     key_check: KeyCheck,
     backoff: Backoff,
-    /// Whether the server may have a place or a grant for the id.
+    /// Whether the server may have a queue entry or a grant for `id`, which must be undone on drop.
     is_pending: bool,
-    /// A grant that arrived with its renewal due.
+    /// A grant whose reply took more than a third of the `ttl`, so that its renewal was already
+    /// due.
     late: Option<Grant>,
-    /// The last real error since the server last said that the lock is taken.
+    /// The last failure, other than a request's timeout, since the server last said that the lock
+    /// is taken. It is returned if the call runs out of time.
     cause: Option<RedisError>,
-    /// Dropped when the server has nothing left of this call.
+    /// Dropping this receiver tells a `MultiLock` that the call has left the queue and released any
+    /// grant, or has given up trying to.
     unfinished: Option<watch::Receiver<()>>,
 }
 
@@ -115,7 +121,7 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    /// Returns within the wait and the grace.
+    /// Acquires the lock, or fails once `wait` and the `grace` period after it are over.
     pub(crate) async fn run(
         &mut self,
         wait: Duration,
@@ -151,7 +157,7 @@ impl<'a> Acquisition<'a> {
         Err(self.session.route.explain(&self.holder.key, cause).into())
     }
 
-    /// Sends requests until there is an outcome.
+    /// Sends requests until the lock is granted or the call fails for good.
     async fn repeat(&mut self) -> Result<Arc<Lease>, Error> {
         let mut has_failed = false;
         loop {
@@ -166,7 +172,8 @@ impl<'a> Acquisition<'a> {
                     continue;
                 }
                 Err(error) if is_transient(&error) => {
-                    // One broken connection is no outage.
+                    // Log an outage only after two failures in a row or a full timeout. A single
+                    // broken connection is not worth a warning.
                     if self.phase != Phase::Leaving
                         && (failed_before || sent.elapsed() >= ATTEMPT_TIMEOUT)
                     {
@@ -198,7 +205,8 @@ impl<'a> Acquisition<'a> {
                     }
                 }
                 Ok(reply) if self.phase == Phase::Leaving => {
-                    // A try's unanswered request may still arrive.
+                    // `QUEUE 0` has withdrawn the request. A call without a wait does not send that
+                    // option, so an earlier unanswered request of it may still be granted.
                     self.is_pending &= self.is_try;
                     return Err(match reply {
                         Reply::Ended if self.late.is_some() => {
@@ -216,11 +224,13 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    /// Takes the grant in a message, if that makes another request needless.
+    /// Turns a grant that arrived in a notification into a lease. Returns `None` if there is no
+    /// such grant, or if the server must be asked again to confirm it.
     fn take_notice(&mut self) -> Option<Arc<Lease>> {
         let notice = locked(&self.listener.notice).take()?;
         let settings = self.holder.settings;
-        // An unclaimed grant may end before the minimum hold.
+        // The lease of an announced grant could end before the minimum hold does, so a lock with a
+        // minimum hold asks the server again.
         if self.phase == Phase::Leaving || !settings.min_hold.is_zero() {
             return None;
         }
@@ -265,7 +275,8 @@ impl<'a> Acquisition<'a> {
         (sent, reply)
     }
 
-    /// Tells why a try for a free lock fails: each time for a scheduled job, and otherwise once.
+    /// Logs that a free lock was refused because the server is in its quiet time. A scheduled job
+    /// logs this every time, and other calls log it once per session.
     fn log_quiet(&self, error: &RedisError) {
         if !self.session.has_logged_quiet.swap(true, Ordering::Relaxed) || self.is_job {
             let (key, detail) = (&self.holder.key, error.detail().unwrap_or_default());
@@ -295,7 +306,8 @@ impl<'a> Acquisition<'a> {
         self.await_notification(Instant::now() + pause).await;
     }
 
-    /// Also starts the key check when that is due, so a short wait spawns no task.
+    /// Waits for a notification or the deadline. The key check is started here when it becomes due,
+    /// so that a short wait spawns no task.
     async fn await_notification(&mut self, deadline: Instant) {
         let mut notified = pin!(self.listener.wake_up.notified());
         if let KeyCheck::Due(due) = self.key_check
@@ -311,8 +323,9 @@ impl<'a> Acquisition<'a> {
         let _ = timeout_at(deadline, notified).await;
     }
 
-    /// Takes a grant if enough of its lease is left. The same request starts a lease anew, but on
-    /// a slow link every reply is late, so that is tried once.
+    /// Turns a grant into a lease if enough of the lease is left. Otherwise returns `None`, so that
+    /// the request is sent again, which restarts the lease. On a slow link every reply is late, so
+    /// a second late grant is accepted unless it has expired.
     async fn accept(&mut self, grant: Grant) -> RedisResult<Option<Arc<Lease>>> {
         let (age, ttl) = (grant.sent.elapsed(), self.holder.settings.ttl);
         if age < ttl / 3 || self.late.is_some() && age < ttl {
@@ -324,14 +337,14 @@ impl<'a> Acquisition<'a> {
                 return Err(slow_link(ttl));
             }
             let release = self.holder.release(grant.token);
-            // Boxed, to keep the future of every other call small.
+            // This rare path is boxed so that it does not enlarge the future of every acquisition.
             Box::pin(self.session.route.give_up(&self.holder.key, &release)).await?;
             self.start_over().await;
         }
         Ok(None)
     }
 
-    /// Takes a new id, since the grant of the old one is gone.
+    /// Prepares to ask again under a new request id, because the grant for the old id has ended.
     async fn start_over(&mut self) {
         self.subscriber.forget(&self.id);
         self.id = random_id();

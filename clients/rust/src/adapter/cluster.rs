@@ -1,7 +1,8 @@
 //! The adapter for a cluster.
 //!
-//! redis-rs routes the commands, but never gives up on a node that is silent, and subscribes only
-//! in RESP3. So this remembers the nodes, to ask them about a failover and to subscribe on any.
+//! redis-rs routes the commands, but it never gives up on a silent node, and its cluster connection
+//! can subscribe only with RESP3. This adapter therefore tracks the nodes itself, to ask them about
+//! a failover and to subscribe on any of them.
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +24,7 @@ use crate::runtime::{locked, within};
 
 const SLOTS: u16 = 16384;
 
-/// The client is that of any node, since messages reach all of them.
+/// The client may point to any node, because a cluster forwards published messages to all nodes.
 impl Source<ClusterConnection> for Client {
     async fn reconnect(&self, broken: ClusterConnection) -> RedisResult<ClusterConnection> {
         Ok(broken)
@@ -39,7 +40,7 @@ type Address = (String, u16);
 #[derive(Clone, Default)]
 struct Topology {
     nodes: BTreeSet<Address>,
-    /// By the first slot of each range.
+    /// The primary of each slot range, indexed by the range's first slot.
     primaries: BTreeMap<u16, Address>,
 }
 
@@ -93,7 +94,7 @@ fn slot(key: &str) -> u16 {
 
 pub(crate) struct ClusterAdapter {
     cluster: Option<ClusterClient>,
-    /// Has the credentials and certificates for all nodes.
+    /// The client of one node. Its credentials and certificates are used to connect to all nodes.
     seed: Client,
     connection: Mutex<ClusterConnection>,
     topology: Arc<Mutex<Topology>>,
@@ -117,8 +118,8 @@ impl ClusterAdapter {
         }
     }
 
-    /// Recognises a cluster among the arguments of `Locks::new`. As a [`Source`], a `Client` has
-    /// nowhere to keep the nodes.
+    /// Returns a cluster adapter if the arguments of `Locks::new` are a `Client` and a cluster
+    /// connection. The generic [`Source`] adapter would have nowhere to store the cluster's nodes.
     pub(crate) fn recognise(source: &dyn Any, connection: &dyn Any) -> Option<Self> {
         Some(Self::new(
             None,
@@ -133,7 +134,7 @@ impl ClusterAdapter {
         if let ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } =
             &mut address
         {
-            // An empty host stands for the one that was asked.
+            // In `CLUSTER SLOTS`, an empty host means the host to which the command was sent.
             if !node.0.is_empty() {
                 host.clone_from(&node.0);
             }
@@ -180,7 +181,8 @@ impl ClusterAdapter {
         {
             known.clone()
         } else {
-            // A new connection would stall all requests whenever it tries the missing primary.
+            // A primary is unreachable and has not been replaced yet. Keep the old connection,
+            // because a new one would stall all requests whenever it tries that primary.
             return Ok(());
         };
         let connection = self.connect(&topology).await?;
@@ -190,7 +192,8 @@ impl ClusterAdapter {
     }
 
     async fn connect(&self, topology: &Topology) -> RedisResult<ClusterConnection> {
-        // This fails if all of the client's initial nodes are gone.
+        // The application's cluster client cannot connect if all of its initial nodes are gone. In
+        // that case, connect to the known primaries below.
         if let Some(cluster) = &self.cluster
             && let Ok(connection) = cluster.get_async_connection().await
         {
@@ -211,7 +214,7 @@ impl Adapter for ClusterAdapter {
             tokio::spawn(async move {
                 if let Ok(loaded) = within(CONNECT_TIMEOUT, Topology::load(connection)).await {
                     let mut known = locked(&topology);
-                    // A lookup may have found a later one meanwhile.
+                    // Do not overwrite a newer topology that a lookup has stored in the meantime.
                     if known.nodes.is_empty() {
                         *known = loaded;
                     }
@@ -225,7 +228,8 @@ impl Adapter for ClusterAdapter {
         Box::pin(async { self.follow_failover().await.map(|()| false) })
     }
 
-    /// Takes the seed and the known nodes in turn.
+    /// Each call subscribes on the next of the seed and the known nodes, so a retry avoids a failed
+    /// node.
     fn subscribe<'a>(&'a self, channel: &'a str) -> BoxFuture<'a, RedisResult<Subscription>> {
         let nodes = &locked(&self.topology).nodes;
         let turn = self.subscriptions.fetch_add(1, Ordering::Relaxed) % (nodes.len() + 1);

@@ -18,16 +18,18 @@ use super::contract::{Adapter, Connection, Dialer, Subscription};
 use crate::protocol::{CONNECT_TIMEOUT, cannot_serve, timed_out};
 use crate::runtime::locked;
 
-/// Where locks get further connections from: the client that made the application's connection `C`.
+/// Opens further connections for [`Locks`](crate::Locks). It is usually the client that opened the
+/// application's connection, whose type is `C`.
 pub trait Source<C>: Send + Sync + 'static {
     /// Replaces a connection that is broken or silent, or whose server is no longer the primary.
     fn reconnect(&self, broken: C) -> impl Future<Output = RedisResult<C>> + Send;
 
-    /// Opens the connection for messages.
+    /// Opens a pub/sub connection, on which waiters are notified of their turn.
     fn pubsub(&self) -> impl Future<Output = RedisResult<PubSub>> + Send;
 }
 
-/// The caller limits the time. The defaults of redis-rs are too short for a slow link.
+/// Connects without the timeouts of redis-rs, which are too short for a slow link. The caller must
+/// apply its own time limit.
 async fn connect(client: &Client) -> RedisResult<MultiplexedConnection> {
     let config = AsyncConnectionConfig::new()
         .set_connection_timeout(None)
@@ -48,10 +50,11 @@ impl Source<MultiplexedConnection> for Client {
     }
 }
 
-/// A connection manager reconnects by itself, but not after a timeout or `READONLY`.
+/// A connection manager reconnects by itself after a disconnect, but not after a timeout or a
+/// `READONLY` error. So `reconnect` creates a new manager.
 impl Source<ConnectionManager> for Client {
     async fn reconnect(&self, broken: ConnectionManager) -> RedisResult<ConnectionManager> {
-        // The manager's own retries would hide why it cannot connect.
+        // Turn off the manager's own retries, which would hide the reason why it cannot connect.
         let config = ConnectionManagerConfig::new()
             .set_number_of_retries(0)
             .set_connection_timeout(Some(CONNECT_TIMEOUT))
@@ -65,7 +68,8 @@ impl Source<ConnectionManager> for Client {
     }
 }
 
-/// The application's connection may have credentials that its client lacks. Then it has to stay.
+/// Returns the new connection unless the server answers it with `NOAUTH`. That happens if the
+/// application authenticated its connection by hand, and the old connection must then be kept.
 async fn if_authenticated<C: ConnectionLike>(mut connection: C) -> Option<C> {
     match cmd("PING").exec_async(&mut connection).await {
         Err(error) if error.code() == Some("NOAUTH") => None,
@@ -143,8 +147,9 @@ pub(super) async fn subscribe(mut connection: PubSub, channel: &str) -> RedisRes
     })
 }
 
-/// Logs in once more, and returns why that failed before unless it was the login itself. redis-rs
-/// 1.8.1 and older report every error reply to `AUTH` as a wrong password, also that of a full server.
+/// Repeats a failed `AUTH` to find its real cause, and returns that error if it is transient.
+/// redis-rs 1.8.1 and older report every error reply to `AUTH` as a wrong password, even when the
+/// server has reached `maxclients`.
 async fn other_than_login(client: &Client) -> Option<RedisError> {
     let info = client.get_connection_info();
     let login = (
@@ -159,7 +164,8 @@ async fn other_than_login(client: &Client) -> Option<RedisError> {
         cmd("AUTH").arg(login).exec_async(&mut connection).await
     };
     match attempt.await {
-        // There is room by now.
+        // The password is right, so the first failure was temporary. Report it as a transient
+        // error.
         Ok(()) => Some(io::Error::from(io::ErrorKind::ConnectionRefused).into()),
         Err(error) => cannot_serve(&error).then_some(error),
     }
@@ -186,7 +192,8 @@ impl Dialer for Client {
         self.get_connection_info().addr().to_string()
     }
 
-    /// A plain port takes a handshake for the beginning of a command, and waits for the rest.
+    /// A port without TLS reads the TLS handshake as the start of a command and waits for the rest,
+    /// so that mistake shows up only as a timeout.
     fn unfinished_handshake(&self) -> Option<RedisError> {
         let address = self.get_connection_info().addr();
         matches!(address, ConnectionAddr::TcpTls { .. }).then(|| {

@@ -1,4 +1,4 @@
-//! What the package needs of a Redis library.
+//! The traits through which the package uses a Redis library.
 
 #[cfg(feature = "testing")]
 use std::sync::Arc;
@@ -7,26 +7,28 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use redis::{Cmd, RedisError, RedisResult, Value};
 
-/// The application's way to a server or cluster.
+/// Gives the package access to a server or cluster through the application's Redis client.
 pub(crate) trait Adapter: Send + Sync {
     fn send<'a>(&'a self, command: &'a Cmd) -> BoxFuture<'a, RedisResult<Value>>;
 
-    /// Connects to the current primary. Returns whether the subscriber has to follow.
+    /// Connects to the current primary. Returns whether the subscriber must reconnect as well.
     fn look_up_primary(&self) -> BoxFuture<'_, RedisResult<bool>>;
 
     fn subscribe<'a>(&'a self, channel: &'a str) -> BoxFuture<'a, RedisResult<Subscription>>;
 
-    /// Numbers the server that probably has a key.
+    /// Returns the index of the server that owns the key, according to the last known topology.
     fn server_of(&self, _key: &str) -> usize {
         0
     }
 
-    /// Connects to the server that probably has a key, to find out why no reply comes.
+    /// Returns a dialer for the server that probably owns the key. It is used to find out why that
+    /// server does not reply.
     fn dialer_for<'a>(&'a self, _key: &'a str) -> BoxFuture<'a, Option<Box<dyn Dialer>>> {
         Box::pin(async { None })
     }
 
-    /// Tells the holder at once when a test revokes this grant. A real server tells nobody.
+    /// Registers a holder to be told at once when a test revokes its grant. Only `MemoryServer`
+    /// does this, since a real server does not notify holders.
     #[cfg(feature = "testing")]
     fn report_revocation(&self, _key: &str, _token: u64, _holder: Arc<dyn Revocable>) {}
 }
@@ -40,24 +42,25 @@ pub(crate) trait Revocable: Send + Sync {
 pub(crate) type Ping = Box<dyn FnMut() -> BoxFuture<'static, RedisResult<Value>> + Send>;
 
 pub(crate) struct Subscription {
-    /// Ends when the connection breaks.
+    /// The payloads of the messages. The stream ends when the connection breaks.
     pub(crate) messages: BoxStream<'static, String>,
     pub(crate) ping: Ping,
 }
 
-/// Opens connections of the package's own to one server.
+/// Opens connections to one server, which the package does not share with the application.
 pub(crate) trait Dialer: Send + Sync {
     fn dial(&self) -> BoxFuture<'static, RedisResult<Box<dyn Connection>>>;
 
     fn address(&self) -> String;
 
-    /// What to report if a call's time ends while it connects, where that says more than "no reply".
+    /// Returns the error to report if connecting times out, or `None` if there is no better
+    /// explanation than "no reply".
     fn unfinished_handshake(&self) -> Option<RedisError> {
         None
     }
 }
 
-/// Closes when it is dropped, never reconnects, and sends nothing again.
+/// A single connection that closes when it is dropped. It never reconnects or resends a command.
 pub(crate) trait Connection: Send {
     fn send<'a>(&'a mut self, command: &'a Cmd) -> BoxFuture<'a, RedisResult<Value>>;
 }

@@ -1,7 +1,8 @@
-//! All knowledge of the clients and connections of redis-rs. Its commands, replies and errors are
-//! plain data that callers pass in and get back, so all layers use those.
+//! Contains all code that depends on the client and connection types of redis-rs. Its commands,
+//! replies and errors are plain data, which the other layers use directly.
 //!
-//! Nothing here relies on a private name. Tested: redis-rs 1.0.0 and the version in `Cargo.lock`.
+//! This module uses only the public API of redis-rs. It is tested with redis-rs 1.0.0 and with the
+//! version in `Cargo.lock`.
 
 #[cfg(feature = "cluster")]
 mod cluster;

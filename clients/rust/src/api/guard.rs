@@ -1,4 +1,4 @@
-//! A lock that is held.
+//! The guard of a held lock.
 
 use std::fmt;
 use std::pin::pin;
@@ -15,18 +15,19 @@ use crate::lease::{DeliverOn, Lease, Renewal, let_renewals_run, schedule, start_
 use crate::protocol::{Error, HoldOutcome, MAX_TIME, round_down};
 use crate::transport::Session;
 
-/// A lock that is held. It is renewed until it is released, unless its lease is fixed, and dropping
-/// it releases it in the background. It belongs to no thread or task.
+/// A held lock. Its lease is renewed until the release, unless the lease is fixed. The guard can
+/// move between tasks and threads, and dropping it releases the lock in the background.
 ///
-/// A runtime that ends does not wait for that, and the others wait until the lease is over. So call
-/// [`release`](Self::release) or [`Locks::close`](crate::Locks::close) at the end of a program.
+/// A runtime that shuts down does not wait for a background release, and other clients must then
+/// wait until the lease expires. So call [`release`](Self::release) or
+/// [`Locks::close`](crate::Locks::close) before the program ends.
 #[must_use = "a lock is released when it is dropped"]
 pub struct LockGuard {
     pub(super) lease: Arc<Lease>,
     hold: Arc<Hold>,
 }
 
-/// Shared by the guards of a re-entered lock. The last of them releases it.
+/// The state that all guards of a re-entered lock share. Dropping the last guard releases the lock.
 struct Hold {
     session: Arc<Session>,
     lease: Arc<Lease>,
@@ -55,48 +56,49 @@ impl LockGuard {
         Self { lease, hold }
     }
 
-    /// The owner, as the server shows it.
+    /// The name under which the server lists this holder.
     #[must_use]
     pub fn owner(&self) -> &str {
         &self.lease.holder.owner
     }
 
-    /// When the lock will count as lost unless a renewal succeeds first, or `None` if it is lost.
-    /// The server's lease ends no sooner.
+    /// The time at which the lock will count as lost unless a renewal succeeds first, or `None` if
+    /// it is lost already. The lease on the server does not expire before this time.
     #[must_use]
     pub fn expires_at(&self) -> Option<Instant> {
         self.lease.end().map(Into::into)
     }
 
-    /// The lease that renewals ask for now. It changes with [`extend`](Self::extend) and, unless it
-    /// was set, with the server's limit.
+    /// The length of the lease that renewals currently ask for. [`extend`](Self::extend) changes
+    /// it. If no `ttl` was set, it also drops to the server's limit.
     #[must_use]
     pub fn ttl(&self) -> Duration {
         self.lease.ttl()
     }
 
-    /// Why renewals fail, also after the loss. `None` if the last one succeeded, or if nothing is
-    /// known but that no reply came. Sends nothing.
+    /// The error with which renewals are failing. It remains available after the lock is lost.
+    /// Returns `None` if the last renewal succeeded, or if it timed out for an unknown reason. This
+    /// sends no request.
     #[must_use]
     pub fn last_failure(&self) -> Option<redis::RedisError> {
         self.lease.last_failure()
     }
 
-    /// Why the lock was lost, or `None` while it is held: [`Error::Lost`] has no room for that.
-    /// Reads the clock, and sends nothing.
+    /// Why the lock was lost, or `None` while it is held. [`Error::Lost`] does not carry this text.
+    /// This checks the local clock and sends no request.
     #[must_use]
     pub fn loss_cause(&self) -> Option<String> {
         self.lease.loss_cause()
     }
 
-    /// The fencing token: each grant of a lock has a higher one than those before. A database that
-    /// stores it with each write can refuse writes with a lower one.
+    /// The fencing token, which is higher for each new grant of a lock. A database that stores the
+    /// token with each write can refuse writes that carry a lower one.
     #[must_use]
     pub fn token(&self) -> u64 {
         self.lease.token
     }
 
-    /// Whether the lock is still held. Reads the clock, and sends nothing.
+    /// Whether the lock is still held. This checks the local clock and sends no request.
     #[must_use]
     pub fn is_held(&self) -> bool {
         self.lease.end().is_some()
@@ -117,12 +119,12 @@ impl LockGuard {
         self.lease.lost().await;
     }
 
-    /// Returns another guard of this lock, and sends nothing. The lock is released with its last
-    /// guard.
+    /// Returns another guard for this lock without sending a request. The lock is released when its
+    /// last guard is released or dropped.
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`].
+    /// Returns [`Error::Lost`] if the lock is no longer held.
     pub fn reenter(&self) -> Result<Self, Error> {
         self.lease.check()?;
         Ok(Self {
@@ -137,13 +139,13 @@ impl LockGuard {
         Arc::strong_count(&self.hold)
     }
 
-    /// Makes the lease end `ttl` from now, which may be sooner than before, but not within the
-    /// minimum hold, nor beyond the maximum. A renewed lock goes on with this `ttl`.
+    /// Makes the lease end `ttl` from now, which may be sooner than before. The new end is kept
+    /// between the minimum and the maximum hold. Later renewals also use this `ttl`.
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`], [`Error::Invalid`] for less than a millisecond, and [`Error::Redis`] if the
-    /// server refuses so long a lease.
+    /// Returns [`Error::Lost`] if the lock is no longer held, [`Error::Invalid`] if `ttl` is out of
+    /// range, and [`Error::Redis`] if the server refuses such a long lease.
     pub async fn extend(&self, ttl: Duration) -> Result<(), Error> {
         let ttl = round_down(ttl);
         if ttl.is_zero() || ttl > MAX_TIME {
@@ -156,28 +158,30 @@ impl LockGuard {
         self.lease.check()
     }
 
-    /// Runs a command only if the server still has this grant, in one step. In a cluster its keys
-    /// must be in the slot of the lock.
+    /// Runs a command only if the server still counts this guard as a holder. The check and the
+    /// command are atomic. In a cluster, the command's keys must be in the same slot as the lock.
     ///
-    /// This package sends it once. A cluster connection of redis-rs sends it again after a broken
-    /// connection, as it does with any command.
+    /// This package never retries the command. However, a cluster connection of redis-rs resends
+    /// any command after a disconnect.
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`], [`Error::Unsupported`] over a quorum, and [`Error::Redis`] with the error
-    /// of the command. After a timeout or a broken connection the command may have run.
+    /// Returns [`Error::Lost`] if the lock is no longer held, [`Error::Unsupported`] over a quorum,
+    /// and [`Error::Redis`] if the command fails. After a timeout or a broken connection, the
+    /// command may have run.
     pub async fn guarded<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, Error> {
         let reply = self.lease.guard(command).await?;
         T::from_redis_value(reply).map_err(|error| Error::Redis(error.into()))
     }
 
-    /// Turns the lock into a handle for [`Locks::resume`](crate::Locks::resume), in any process.
-    /// Nothing renews the lease until then.
+    /// Turns the lock into a string that any process can pass to
+    /// [`Locks::resume`](crate::Locks::resume). The lease is not renewed until that call.
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`], [`Error::Redis`], and [`Error::Invalid`] while the lock has other guards,
-    /// or if it has a maximum hold. This guard is dropped then.
+    /// Returns [`Error::Lost`] if the lock is no longer held, [`Error::Redis`] if the server
+    /// refuses a renewal, and [`Error::Invalid`] if the lock has other guards or a maximum hold.
+    /// After an error, this guard is dropped.
     pub async fn export(self) -> Result<String, Error> {
         let mut hold = Arc::into_inner(self.hold)
             .ok_or(Error::Invalid("a re-entered lock cannot be exported"))?;
@@ -192,10 +196,11 @@ impl LockGuard {
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`] if it was lost before, and [`Error::Redis`] if the server refuses the
-    /// command.
+    /// Returns [`Error::Lost`] if the lock was not held to the end, and [`Error::Redis`] if the
+    /// server refuses the release.
     pub async fn release(self) -> Result<(), Error> {
-        // Afterwards another thread may have released the last guard.
+        // Check before giving up this guard's share. After that, another thread may release the
+        // last guard, and the check would mistake that release for a loss.
         let was_held = self.lease.check();
         let Some(mut hold) = Arc::into_inner(self.hold) else {
             return was_held;
@@ -203,7 +208,7 @@ impl LockGuard {
         self.lease.begin_release();
         let end = self.lease.end().ok_or(Error::Lost)?;
         let Ok(outcome) = timeout_at(end, pin!(self.lease.release())).await else {
-            // The check logs the loss.
+            // The lease has expired without a reply. `check` records and logs that loss.
             return self.lease.check().and(Err(Error::Lost));
         };
         hold.needs_release = false;
@@ -211,8 +216,8 @@ impl LockGuard {
         outcome
     }
 
-    /// Releases a lock that no caller has seen. Unlike `release`, this also waits for the reply if
-    /// the lock is lost.
+    /// Releases one key of a `MultiLock` whose acquisition failed. Unlike `release`, this waits for
+    /// the server's reply even if the lock is lost.
     pub(super) async fn give_up(self) {
         if let Some(mut hold) = Arc::into_inner(self.hold) {
             self.lease.begin_release();

@@ -1,4 +1,4 @@
-//! The settings of a lock.
+//! The builder that configures and acquires a lock.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -13,7 +13,8 @@ use crate::lease::Lease;
 use crate::protocol::{Error, GRACE, Holder, MAX_TIME, Mode, Settings, random_id, round_down};
 use crate::transport::Route;
 
-/// A lock to acquire: its name, and how it is held and waited for.
+/// The name and settings of a lock. Configure it with the builder methods, and then call
+/// [`acquire`](Self::acquire) as often as needed.
 ///
 /// ```
 /// # use std::time::Duration;
@@ -34,8 +35,8 @@ pub struct Lock {
 }
 
 impl Lock {
-    /// An exclusive lock that is waited for until it is granted, with a lease of 30 seconds, or
-    /// the longest that the server allows if that is less.
+    /// Creates the settings for an exclusive lock. By default, `acquire` waits without a time
+    /// limit, and the lease is 30 seconds, or the server's limit if that is lower.
     #[must_use]
     pub fn new(key: impl Into<String>) -> Self {
         Self {
@@ -57,12 +58,12 @@ impl Lock {
         }
     }
 
-    /// Sets the lease. It is renewed while the lock is held; after a crash others wait for this
-    /// long at most.
+    /// Sets the length of the lease, which is renewed while the lock is held. If the holder
+    /// crashes, other clients wait for at most this long.
     ///
     /// # Panics
     ///
-    /// If it is shorter than a millisecond.
+    /// Panics if `ttl` is shorter than a millisecond.
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Self {
         assert!(ttl.as_millis() > 0, "ttl must be at least a millisecond");
@@ -80,45 +81,46 @@ impl Lock {
         self
     }
 
-    /// Keeps the lock taken for this long after the grant, even if it is released sooner or the
-    /// process crashes. It must not exceed `ttl`.
+    /// Keeps the lock taken for `time` after the grant, even if it is released sooner or the
+    /// process crashes. `time` must not exceed the `ttl`.
     #[must_use]
     pub fn hold_at_least(mut self, time: Duration) -> Self {
         self.settings.min_hold = round_down(time);
         self
     }
 
-    /// Ends the lock this long after the grant, even if the work or the process hangs. It is
-    /// renewed until then, and then lost. Neither an extension nor a re-entry moves the limit.
+    /// Ends the lock `time` after the grant, even if the work or the process hangs. The lock is
+    /// renewed until then, and counts as lost afterwards. Neither an extension nor a re-entry moves
+    /// this limit.
     ///
-    /// Such a lock cannot be [`fixed`](Self::fixed) or exported.
+    /// A lock with this limit cannot be [`fixed`](Self::fixed) or exported.
     #[must_use]
     pub fn hold_at_most(mut self, time: Duration) -> Self {
         self.settings.max_hold = Some(round_down(time.min(MAX_TIME)));
         self
     }
 
-    /// Sets how long to wait for the lock. Zero: it is asked for once.
+    /// Sets how long to wait for the lock. With zero, the server is asked only once.
     #[must_use]
     pub fn wait(mut self, wait: Duration) -> Self {
         self.wait = Some(wait);
         self
     }
 
-    /// Sets for how long after the wait the last request is repeated while it fails, as during a
-    /// failover or a stall of the server. The default and minimum is one second.
+    /// Sets how long a failing request is retried after the wait is over, for example during a
+    /// failover or while the server is stalled. The default and the minimum is one second.
     #[must_use]
     pub fn failover_timeout(mut self, timeout: Duration) -> Self {
         self.failover_timeout = timeout.max(GRACE);
         self
     }
 
-    /// Sets for how long the server keeps a place in the queue that is not asked for. The default
-    /// is 10 seconds.
+    /// Sets how long the server keeps this waiter in the queue after it last heard from the waiter.
+    /// The default is 10 seconds.
     ///
     /// # Panics
     ///
-    /// If it is shorter than a millisecond.
+    /// Panics if `keep` is shorter than a millisecond.
     #[must_use]
     pub fn keep(mut self, keep: Duration) -> Self {
         assert!(keep.as_millis() > 0, "keep must be at least a millisecond");
@@ -126,29 +128,31 @@ impl Lock {
         self
     }
 
-    /// Sets who holds the lock, for operators to read. The default is the host, the process id and a random number.
+    /// Sets the holder's name, which operators see when they inspect the lock. The default consists
+    /// of the host name, the process id and a random number.
     ///
-    /// The server finds deadlocks among the locks of one owner, so this must be the name of one
-    /// task, not of a process.
+    /// The server detects deadlocks by treating each owner as one task. Tasks that run at the same
+    /// time must therefore use different names.
     #[must_use]
     pub fn owner(mut self, owner: impl Into<String>) -> Self {
         self.owner = Some(owner.into());
         self
     }
 
-    /// Shares the lock with all that ask for it in this way, like the readers of a read/write lock.
+    /// Makes this a shared lock, like the read lock of a read/write lock. Any number of shared
+    /// holders can hold it at the same time.
     #[must_use]
     pub fn shared(mut self) -> Self {
         self.mode = Mode::Shared;
         self
     }
 
-    /// Shares the lock among so many at most, like the permits of a semaphore. All that use it must
-    /// give the same number.
+    /// Makes this lock a semaphore with `limit` permits. Each holder takes one permit, unless
+    /// [`permits`](Self::permits) is set. All users of the key must pass the same limit.
     ///
     /// # Panics
     ///
-    /// If it is zero.
+    /// Panics if `limit` is zero.
     #[must_use]
     pub fn limit(mut self, limit: u32) -> Self {
         assert!(limit > 0, "limit must be at least 1");
@@ -168,9 +172,10 @@ impl Lock {
         self
     }
 
-    /// Makes a wait over a quorum ask for a short lease, which a renewal extends before the caller
-    /// gets the lock. For `redis-lock run`, which exits too soon to release the waits that it has
-    /// abandoned. It costs a round for each grant after a wait.
+    /// Makes a waiting request over a quorum ask for a short lease, which is extended before the
+    /// caller gets the lock. `redis-lock run` needs this because it exits too soon to release
+    /// abandoned requests that are granted late. Each grant after a wait then costs one more
+    /// request.
     #[doc(hidden)]
     #[must_use]
     pub fn short_first_lease(mut self) -> Self {
@@ -180,24 +185,27 @@ impl Lock {
 
     /// Waits until the lock is granted.
     ///
-    /// Dropping this future leaves neither a lock nor a place in the queue behind.
+    /// This is safe to cancel: dropping the future leaves the server's queue, and releases the lock
+    /// if it was granted in the meantime.
     ///
     /// # Errors
     ///
-    /// [`Error::Busy`] when the time to wait is over, [`Error::Deadlock`], [`Error::QueueFull`],
-    /// [`Error::Closed`], and [`Error::Redis`] if a retry would not help, or if there is no reply
-    /// within the [`failover_timeout`](Self::failover_timeout) after the wait. [`Error::Invalid`]
-    /// and [`Error::Unsupported`] name settings that do not go together.
+    /// Returns [`Error::Busy`] if the lock is still taken when the wait is over. Returns
+    /// [`Error::Redis`] if a request fails permanently, or still fails when the
+    /// [`failover_timeout`](Self::failover_timeout) is over. [`Error::Invalid`] and
+    /// [`Error::Unsupported`] name settings that cannot be combined. The other possible errors are
+    /// [`Error::Deadlock`], [`Error::QueueFull`] and [`Error::Closed`].
     pub async fn acquire(&self, locks: &Locks) -> Result<LockGuard, Error> {
         self.acquire_within(locks, self.wait.unwrap_or(Duration::MAX))
             .await
     }
 
-    /// Returns `None` if the lock is busy. Asks once, unless [`wait`](Self::wait) is set.
+    /// Acquires the lock, or returns `None` if it is busy. It does not wait unless
+    /// [`wait`](Self::wait) is set.
     ///
     /// # Errors
     ///
-    /// The other errors of [`acquire`](Self::acquire).
+    /// Returns the same errors as [`acquire`](Self::acquire), except for [`Error::Busy`].
     pub async fn try_acquire(&self, locks: &Locks) -> Result<Option<LockGuard>, Error> {
         match self
             .acquire_within(locks, self.wait.unwrap_or_default())
@@ -208,13 +216,14 @@ impl Lock {
         }
     }
 
-    /// Acquires the lock, runs `work`, and releases the lock however that ends. A loss does not
-    /// interrupt the work, which can watch [`LockGuard::lost`].
+    /// Acquires the lock, runs `work`, and releases the lock whether or not the work succeeds.
+    /// Losing the lock does not interrupt the work, which can await [`LockGuard::lost`] to find
+    /// out.
     ///
     /// # Errors
     ///
-    /// The first error of acquiring, working and releasing. So work that succeeded under a lock
-    /// that was lost gives [`Error::Lost`].
+    /// Returns the first error from the acquisition, the work or the release. If the work succeeded
+    /// but the lock was lost, the error is [`Error::Lost`].
     pub async fn run<T, E: From<Error>>(
         &self,
         locks: &Locks,
@@ -275,8 +284,8 @@ impl Lock {
         }))
     }
 
-    /// Acquires any key with the settings of this lock. On a server, `unfinished` is kept until
-    /// the place is given up, also if this future is dropped.
+    /// Acquires `key` with the settings of this lock. Except over a quorum, `unfinished` is kept
+    /// alive until the request has left the server's queue, even if this future is dropped.
     pub(super) async fn lease_for<'a>(
         &self,
         locks: &'a Locks,
@@ -314,7 +323,8 @@ impl Lock {
                         self.failover_timeout,
                         self.has_short_first_lease,
                     );
-                    // Boxed, to keep the future of every other call small.
+                    // The quorum's large future is boxed so that it does not enlarge the future of
+                    // an acquisition on a single server.
                     Box::pin(acquisition.run()).await
                 }
             }
@@ -331,7 +341,7 @@ impl Lock {
     }
 }
 
-/// Tells operators which process holds a lock.
+/// Returns a unique owner name from which operators can tell the host and the process.
 fn default_owner() -> String {
     static PROCESS: LazyLock<String> = LazyLock::new(|| {
         let host = gethostname::gethostname();

@@ -1,4 +1,4 @@
-//! The connection that locks are acquired over.
+//! The application's handle to a server, a cluster or a quorum.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use crate::lease::Handle;
 use crate::protocol::{Error, Event, HolderInfo, LockInfo, decode_held, random_id};
 use crate::transport::{CALL_TIMEOUT, Coordinators, Lane, ListenerId, Route, Session};
 
-/// The connections that the locks of a process use: one for commands, and one for notifications
-/// while somebody waits.
+/// The connections over which a process acquires its locks. One connection carries commands, and a
+/// second one receives notifications while any task waits for a lock.
 ///
-/// Create one of these for a server, and clone it.
+/// Create one `Locks` per server and clone it. Clones share the connections.
 #[derive(Clone)]
 pub struct Locks {
     pub(super) session: Arc<Session>,
@@ -28,10 +28,11 @@ impl Locks {
         Self { session }
     }
 
-    /// Uses a connection, and the client that made it.
+    /// Sends lock commands over `connection`, and uses `client` to open further connections.
     ///
-    /// The application may share the connection. But a server replies in order, so a blocking
-    /// command then delays renewals, and a renewal during a write pause delays reads.
+    /// Prefer a connection that the application does not use. A server replies in order, so on a
+    /// shared connection a blocking command delays renewals. During a write pause, a renewal also
+    /// delays the application's reads.
     pub fn new<C, S>(client: S, connection: C) -> Self
     where
         C: ConnectionLike + Clone + Send + Sync + 'static,
@@ -44,12 +45,12 @@ impl Locks {
         Self::with(Session::new(SourceAdapter::new(client, connection)))
     }
 
-    /// Connects to a cluster, and reconnects with all settings of its client, such as
-    /// certificates. `node` is the client of any node, for notifications.
+    /// Connects to a cluster. Reconnections use all settings of `cluster`, such as its
+    /// certificates. `node` is a client for any one node, and is used to receive notifications.
     ///
     /// # Errors
     ///
-    /// If the cluster cannot be reached.
+    /// Fails if the cluster cannot be reached.
     #[cfg(feature = "cluster")]
     pub async fn cluster(
         cluster: redis::cluster::ClusterClient,
@@ -60,26 +61,31 @@ impl Locks {
         Ok(Self::with(Session::new(adapter)))
     }
 
-    /// Acquires locks over a quorum (Redlock), with a client for each coordinator. Requests go to
-    /// the first, and move to the next when one fails. Connections are opened on demand.
+    /// Acquires locks over a quorum (Redlock), given one client for each coordinator. Requests go
+    /// to the first coordinator, and move on to the next when it fails. Connections are opened on
+    /// demand.
     ///
     /// # Panics
     ///
-    /// If there is no coordinator.
+    /// Panics if `coordinators` is empty.
     pub fn quorum(coordinators: impl IntoIterator<Item = redis::Client>) -> Self {
         let coordinators = Coordinators::new(coordinators);
         assert!(coordinators.count() > 0, "a quorum needs a coordinator");
         Self::with(Session::quorum(coordinators))
     }
 
-    /// Takes over a lock from [`LockGuard::export`], and starts its lease anew.
+    /// Takes over a lock from the handle that [`LockGuard::export`] returned, and restarts its
+    /// lease.
     ///
-    /// Resume a handle once: the server cannot tell two processes with the same handle apart.
+    /// Resume each handle only once. Two processes that resume the same handle would both believe
+    /// that they hold the lock.
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`] if the lock has expired or was released, [`Error::Invalid`] for a wrong
-    /// handle, [`Error::Closed`], and [`Error::Redis`] within three seconds.
+    /// Returns [`Error::Lost`] if the lock has expired or was released, [`Error::Invalid`] if the
+    /// handle is malformed or belongs to another kind of deployment, and [`Error::Closed`] after
+    /// [`close`](Self::close). Returns [`Error::Redis`] if the server refuses the request or cannot
+    /// be reached within three seconds.
     pub async fn resume(&self, handle: &str) -> Result<LockGuard, Error> {
         let handle = Handle::parse(handle).ok_or(Error::Invalid(
             "the handle is malformed, or its key or owner is not UTF-8",
@@ -133,7 +139,8 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// [`Error::Redis`], within three seconds.
+    /// Returns [`Error::Redis`] if the server refuses the request or cannot be reached within three
+    /// seconds.
     pub async fn inspect(&self, key: &str) -> Result<LockInfo, Error> {
         let route = self.session.route.clone();
         let last = route
@@ -145,20 +152,23 @@ impl Locks {
         })
     }
 
-    /// Ends a grant that [`inspect`](Self::inspect) showed, and returns whether the server
-    /// confirmed that. The token keeps it from ending a later grant.
+    /// Evicts a holder that [`inspect`](Self::inspect) returned, and returns whether the server
+    /// confirmed the release. The request carries the holder's token, so it cannot evict a later
+    /// holder.
     ///
-    /// The holder goes on working until its next renewal, or to the end of a fixed lease.
+    /// The evicted holder is not notified. It may go on working until its next renewal, or until
+    /// its fixed lease ends.
     ///
     /// # Errors
     ///
-    /// [`Error::Redis`].
+    /// Returns [`Error::Redis`] if the server refuses the request or cannot be reached.
     pub async fn force_release(&self, holder: &HolderInfo) -> Result<bool, Error> {
         let (route, key) = (self.session.route.clone(), &holder.key);
         for released in 0..holder.holds {
             let mut release = route.release(key, &holder.owner_bytes, holder.token);
             if !route.is_quorum() {
-                // Otherwise the server takes this and the holder's own release for copies.
+                // Without a request id, the server would treat this release and the holder's own
+                // release as two copies of one request.
                 release.arg(("REQID", random_id()));
             }
             let last = route
@@ -171,9 +181,10 @@ impl Locks {
         Ok(true)
     }
 
-    /// Fails waiting and later calls of `acquire` with [`Error::Closed`](crate::Error::Closed), for
-    /// all clones. Waits up to a second until those calls have left the server's queues, dropped
-    /// guards are released, and pending events are delivered.
+    /// Makes all waiting and future calls of `acquire` fail with
+    /// [`Error::Closed`](crate::Error::Closed), also on clones of this `Locks`. Then waits for up
+    /// to a second until those calls have left the server's queues, dropped guards are released,
+    /// and pending events are delivered.
     ///
     /// Locks that are held stay held until their release.
     pub async fn close(&self) {

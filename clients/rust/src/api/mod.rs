@@ -1,4 +1,4 @@
-//! What applications call: settings, guards and closing.
+//! The public types with which applications configure, acquire and release locks.
 
 mod guard;
 mod lock;

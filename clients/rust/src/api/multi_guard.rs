@@ -8,15 +8,15 @@ use futures_util::future::{join_all, select_all};
 use super::guard::LockGuard;
 use crate::protocol::Error;
 
-/// The keys of a [`MultiLock`](crate::MultiLock), held. Like a [`LockGuard`], it is renewed until it
-/// is released, and dropping it releases it in the background.
+/// The guard of a held [`MultiLock`](crate::MultiLock). Like a [`LockGuard`], it is renewed until
+/// it is released, and dropping it releases its keys in the background.
 ///
-/// The loss of one key is the loss of the lock. The other keys stay held until the release, since
-/// the work may still run.
+/// If one key is lost, the whole lock counts as lost. The other keys stay held until the release,
+/// because the work may still be running.
 #[derive(Debug)]
 #[must_use = "a lock is released when it is dropped"]
 pub struct MultiLockGuard {
-    /// Never empty.
+    /// The guard of each key. The map is never empty.
     guards: BTreeMap<String, LockGuard>,
 }
 
@@ -34,19 +34,21 @@ impl MultiLockGuard {
             .collect()
     }
 
-    /// When the first key will count as lost unless a renewal succeeds, or `None` if one is lost.
+    /// The earliest time at which a key will count as lost unless a renewal succeeds first, or
+    /// `None` if a key is lost already.
     #[must_use]
     pub fn expires_at(&self) -> Option<Instant> {
         self.guards.values().map(LockGuard::expires_at).min()?
     }
 
-    /// Whether all keys are still held. Reads the clock, and sends nothing.
+    /// Whether all keys are still held. This checks the local clock and sends no request.
     #[must_use]
     pub fn is_held(&self) -> bool {
         self.guards.values().all(LockGuard::is_held)
     }
 
-    /// The [cause](LockGuard::loss_cause) for the first key that is lost.
+    /// Why the lock was lost, or `None` while all keys are held. If several keys are lost, this is
+    /// the [cause](LockGuard::loss_cause) for the first of them in sorted order.
     #[must_use]
     pub fn loss_cause(&self) -> Option<String> {
         self.guards.values().find_map(LockGuard::loss_cause)
@@ -57,12 +59,12 @@ impl MultiLockGuard {
         select_all(self.guards.values().map(|guard| Box::pin(guard.lost()))).await;
     }
 
-    /// Releases all keys side by side, also if that fails for one of them.
+    /// Releases all keys concurrently. A failure for one key does not stop the other releases.
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`] if a key was lost before, and otherwise [`Error::Redis`] if the server refuses
-    /// a release.
+    /// Returns [`Error::Lost`] if any key was not held to the end. Otherwise returns
+    /// [`Error::Redis`] if the server refuses a release.
     pub async fn release(self) -> Result<(), Error> {
         let outcomes = join_all(self.guards.into_values().map(LockGuard::release)).await;
         let errors = outcomes.into_iter().filter_map(Result::err);

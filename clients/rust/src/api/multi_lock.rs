@@ -1,4 +1,4 @@
-//! Several keys as one lock: its settings, and acquiring the keys one after the other.
+//! The builder that configures several keys as one lock, and acquires them one after the other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,11 +15,12 @@ use super::locks::Locks;
 use super::multi_guard::MultiLockGuard;
 use crate::protocol::{Error, GRACE, MAX_TIME};
 
-/// Several keys that are acquired as one lock: all of them or none. It is exclusive and renewed.
+/// Several keys that are acquired as one lock: the caller gets all of them or none. The lock is
+/// always exclusive, and its leases are renewed.
 ///
-/// The keys are acquired one after the other, in the order of their bytes, so such calls cannot
-/// deadlock with each other. Earlier keys are held while the call waits for later ones. The order
-/// does not protect keys that the caller holds already.
+/// The keys are acquired one after the other, sorted by their bytes, so two `MultiLock`s cannot
+/// deadlock with each other. Earlier keys are held while the call waits for later ones. A deadlock
+/// is still possible if the caller holds another lock already.
 ///
 /// ```
 /// # use std::time::Duration;
@@ -29,12 +30,12 @@ use crate::protocol::{Error, GRACE, MAX_TIME};
 #[derive(Clone, Debug)]
 pub struct MultiLock {
     keys: BTreeSet<String>,
-    /// Has the settings for each key.
+    /// The settings that apply to every key. The template's own key is unused.
     template: Lock,
 }
 
 impl MultiLock {
-    /// A lock with the defaults of [`Lock::new`]. A key that is given twice counts once.
+    /// Creates a lock on `keys` with the defaults of [`Lock::new`]. Duplicate keys count once.
     #[must_use]
     pub fn new(keys: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
         Self {
@@ -47,65 +48,66 @@ impl MultiLock {
     ///
     /// # Panics
     ///
-    /// If it is shorter than a millisecond.
+    /// Panics if `ttl` is shorter than a millisecond.
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.template = self.template.ttl(ttl);
         self
     }
 
-    /// Sets how long to wait for all keys together. When that time is over, each key that remains
-    /// is asked for once.
+    /// Sets the total time to wait for all keys. Once that time is over, each remaining key is
+    /// still requested once, without waiting.
     #[must_use]
     pub fn wait(mut self, wait: Duration) -> Self {
         self.template = self.template.wait(wait);
         self
     }
 
-    /// Like [`Lock::failover_timeout`].
+    /// Sets how long a failing request is retried after the wait, like [`Lock::failover_timeout`].
     #[must_use]
     pub fn failover_timeout(mut self, timeout: Duration) -> Self {
         self.template = self.template.failover_timeout(timeout);
         self
     }
 
-    /// Like [`Lock::keep`].
+    /// Sets how long the server keeps a silent waiter in the queue, like [`Lock::keep`].
     ///
     /// # Panics
     ///
-    /// If it is shorter than a millisecond.
+    /// Panics if `keep` is shorter than a millisecond.
     #[must_use]
     pub fn keep(mut self, keep: Duration) -> Self {
         self.template = self.template.keep(keep);
         self
     }
 
-    /// Sets who holds all keys, like [`Lock::owner`].
+    /// Sets the holder's name for all keys, like [`Lock::owner`].
     #[must_use]
     pub fn owner(mut self, owner: impl Into<String>) -> Self {
         self.template = self.template.owner(owner);
         self
     }
 
-    /// Waits until all keys are granted. If one is lost meanwhile, it releases the others and
-    /// starts over.
+    /// Waits until all keys are granted. If an earlier key is lost during the wait, the call
+    /// releases the other keys and starts over.
     ///
-    /// After an error, or if this future is dropped, the keys that it had are released.
+    /// If the call fails or its future is dropped, the keys that it has acquired are released.
     ///
     /// # Errors
     ///
-    /// Those of [`Lock::acquire`], [`Error::Invalid`] if there is no key, and [`Error::Lost`] if a
-    /// key was lost with no time left to start over.
+    /// Returns the errors of [`Lock::acquire`]. Also returns [`Error::Invalid`] if there are no
+    /// keys, and [`Error::Lost`] if a key was lost and no time is left to start over.
     pub async fn acquire_all(&self, locks: &Locks) -> Result<MultiLockGuard, Error> {
         self.acquire_within(locks, self.template.wait.unwrap_or(Duration::MAX))
             .await
     }
 
-    /// Returns `None` if a key is busy. Asks once for each, unless [`wait`](Self::wait) is set.
+    /// Acquires all keys, or returns `None` if one of them is busy. It does not wait unless
+    /// [`wait`](Self::wait) is set.
     ///
     /// # Errors
     ///
-    /// The other errors of [`acquire_all`](Self::acquire_all).
+    /// Returns the same errors as [`acquire_all`](Self::acquire_all), except for [`Error::Busy`].
     pub async fn try_acquire_all(&self, locks: &Locks) -> Result<Option<MultiLockGuard>, Error> {
         let wait = self.template.wait.unwrap_or_default();
         match self.acquire_within(locks, wait).await {
@@ -114,12 +116,13 @@ impl MultiLock {
         }
     }
 
-    /// Acquires all keys, runs `work`, and releases them however that ends. A loss does not
-    /// interrupt the work, which can watch [`MultiLockGuard::lost`].
+    /// Acquires all keys, runs `work`, and releases the keys whether or not the work succeeds.
+    /// Losing a key does not interrupt the work, which can await [`MultiLockGuard::lost`] to find
+    /// out.
     ///
     /// # Errors
     ///
-    /// The first error of acquiring, working and releasing.
+    /// Returns the first error from the acquisition, the work or the release.
     pub async fn run_all<T, E: From<Error>>(
         &self,
         locks: &Locks,
@@ -138,7 +141,8 @@ impl MultiLock {
             return Err(Error::Invalid("a MultiLock needs at least one key"));
         }
         let deadline = Instant::now() + wait.min(MAX_TIME);
-        // While this exists, closing waits for the releases below.
+        // `Locks::close` waits for all receivers of this channel, and so waits for the releases
+        // below.
         let mut is_closed = locks.session.is_closed.subscribe();
         loop {
             let (mut guards, (place, unfinished)) = (BTreeMap::new(), watch::channel(()));
@@ -148,14 +152,16 @@ impl MultiLock {
             };
             let releases = join_all(guards.into_values().map(LockGuard::give_up));
             if matches!(error, Error::Lost) && Instant::now() < deadline {
-                // A named owner that asked for a key before its release would wait for itself. The
-                // key that it was waiting for may have been granted too.
+                // Wait for the releases before starting over, or a named owner would wait for a key
+                // that it still holds. Also wait for the interrupted request to be withdrawn, since
+                // it may have been granted.
                 let patience = timeout_at(deadline, is_closed.wait_for(|is_closed| *is_closed));
                 tokio::select! {
                     _ = join(releases, place.closed()) => {}
                     _ = join(sleep(GRACE), async { drop(patience.await) }) => {}
                 }
-                // Another round would have a grace of its own.
+                // Do not start another round after the deadline, because that round would add a
+                // second grace period to the call.
                 if Instant::now() >= deadline {
                     return Err(error);
                 }
@@ -166,7 +172,9 @@ impl MultiLock {
         }
     }
 
-    /// How long a call that fails waits for its releases. A silent server has had its time.
+    /// How long a failing call waits for the releases of its keys. Unless the lock was busy, the
+    /// time that the call has already spent beyond its deadline counts against the failover
+    /// timeout.
     fn time_to_release(&self, error: &Error, deadline: Instant) -> Duration {
         let overdue = Instant::now().saturating_duration_since(deadline);
         match error {
@@ -175,7 +183,8 @@ impl MultiLock {
         }
     }
 
-    /// Fails with `Lost` as soon as one of the keys in `guards` is lost.
+    /// Acquires the keys in order and adds them to `guards`. Fails with `Lost` as soon as one of
+    /// the acquired keys is lost.
     async fn acquire_each(
         &self,
         locks: &Locks,

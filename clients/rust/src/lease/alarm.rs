@@ -1,8 +1,10 @@
-//! Keeps the timers and sockets of multi-threaded runtimes going while one of their tasks computes.
+//! Keeps the timers and sockets of a multi-threaded runtime working while one of its tasks blocks a
+//! worker.
 //!
-//! One worker of tokio 1.x polls them. When it goes on to run a task, the idle workers sleep until
-//! they get work (tokio-rs/tokio#4730). So one thread of the process hands each runtime that has
-//! leases an empty task now and then. It ends when there are none.
+//! In tokio 1.x, a single worker polls the timers and sockets. When that worker starts a long task,
+//! the idle workers stay asleep until they get work (tokio-rs/tokio#4730). So one thread per
+//! process, the alarm, regularly spawns an empty task on each runtime that has leases. Each such
+//! round is called a ring. The thread exits when no leases are left.
 
 use std::cell::RefCell;
 use std::sync::{Arc, Mutex, Weak};
@@ -28,17 +30,19 @@ static ALARM: Mutex<Alarm> = Mutex::new(Alarm {
 struct Alarm {
     has_thread: bool,
     runtimes: Vec<Weak<Awake>>,
-    /// The leases that get their tasks at the next ring.
+    /// The leases whose renewal tasks will be started at the next ring, each with its runtime.
     deferred: Vec<(Weak<Lease>, Handle)>,
-    /// Each ends the task with the [`LastRing`] of a thread that has deferred a lease.
+    /// One entry for each thread that has deferred a lease since the last ring. Dropping the sender
+    /// ends the task that holds that thread's [`LastRing`].
     watchers: Vec<(ThreadId, oneshot::Sender<()>)>,
 }
 
-/// The runtime is woken for as long as this exists.
+/// The alarm keeps waking this runtime for as long as this value exists.
 pub(super) struct Awake(Handle);
 
-/// Must be called in a task. Before tokio 1.49 two handles cannot be compared, but a worker serves
-/// one runtime only. So a runtime is woken once for each of its workers at most.
+/// Registers the current runtime with the alarm, and must be called from a task. Runtime handles
+/// cannot be compared before tokio 1.49, so registrations are shared per worker thread instead. A
+/// runtime is therefore woken at most once per worker at each ring.
 pub(super) fn keep_this_runtime_awake() -> Arc<Awake> {
     thread_local!(static OF_WORKER: RefCell<Weak<Awake>> = const { RefCell::new(Weak::new()) });
     OF_WORKER.with_borrow_mut(|of_worker| {
@@ -54,13 +58,15 @@ pub(super) fn keep_this_runtime_awake() -> Arc<Awake> {
     })
 }
 
-/// Gives a lease its task at the next ring, if it still exists. Returns false if there is no thread.
+/// Asks the alarm to start the lease's renewal task at the next ring, if the lease still exists
+/// then. Returns false if the alarm's thread cannot be started.
 pub(super) fn defer(lease: &Arc<Lease>, runtime: &Handle) -> bool {
     let mut alarm = locked(&ALARM);
     if !alarm.ensure_thread() {
         return false;
     }
-    // Frees the memory of the last lease for the next, while it is still in the cache.
+    // If the previous lease is gone, drop its `Weak` now. That frees its memory for reuse while the
+    // memory is still in the CPU cache.
     alarm.deferred.pop_if(|(last, _)| last.strong_count() == 0);
     alarm
         .deferred
@@ -69,7 +75,8 @@ pub(super) fn defer(lease: &Arc<Lease>, runtime: &Handle) -> bool {
     if alarm.watchers.iter().all(|(thread, _)| *thread != caller) {
         let (watcher, has_rung) = oneshot::channel();
         alarm.watchers.push((caller, watcher));
-        // A runtime that has ended drops the task at once, and that takes the mutex.
+        // Unlock before spawning. A runtime that has shut down drops the task at once, and dropping
+        // its `LastRing` locks `ALARM`.
         drop(alarm);
         let last_ring = LastRing;
         runtime.spawn(async move {
@@ -80,7 +87,8 @@ pub(super) fn defer(lease: &Arc<Lease>, runtime: &Handle) -> bool {
     true
 }
 
-/// Starts the deferred leases if a runtime ends first, so that its own learn of that at once.
+/// Starts all deferred renewal tasks when it is dropped, which happens if its runtime shuts down
+/// before the next ring. The leases of that runtime then count as lost at once.
 struct LastRing;
 
 impl Drop for LastRing {
@@ -111,7 +119,8 @@ impl Alarm {
         self.has_thread
     }
 
-    /// Returns whether the thread goes on.
+    /// Wakes the registered runtimes and starts the deferred tasks. Returns whether the alarm's
+    /// thread is still needed.
     fn ring(&mut self) -> bool {
         self.runtimes.retain(|awake| {
             let wake = |awake: Arc<Awake>| awake.0.spawn(async {});

@@ -1,4 +1,4 @@
-//! A held lock as a string, in the format that all packages share.
+//! Encodes a held lock as a string, in the format that the packages of all languages share.
 
 use std::fmt;
 use std::sync::Arc;
@@ -53,7 +53,8 @@ impl Handle {
         })
     }
 
-    /// Starts the lease anew, so that the clocks of two processes need not be compared.
+    /// Takes over the lock by renewing it. Restarting the lease avoids having to compare the clocks
+    /// of the exporting and the resuming process.
     pub(crate) async fn resume(&self, route: Route) -> Result<Arc<Lease>, Error> {
         match (self.is_quorum, route.is_quorum()) {
             (true, false) => return Err(Error::Invalid("the handle is for a quorum")),

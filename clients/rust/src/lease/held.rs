@@ -1,4 +1,4 @@
-//! A grant, kept until it is released, exported or lost.
+//! Tracks and renews a granted lock until it is released, exported or lost.
 
 use std::fmt::Display;
 use std::future::poll_fn;
@@ -33,14 +33,17 @@ pub(crate) struct Lease {
     /// The end of the minimum hold, if there is one.
     hold_until: Option<Instant>,
     state: Mutex<State>,
-    /// Held during each renewal: it replaces the lease, so two must not cross.
+    /// Locked during each renewal request. A renewal replaces the lease on the server, so two
+    /// renewals must not be in flight at the same time.
     turn: tokio::sync::Mutex<()>,
-    /// Held during all attempts of an extension, which replace a renewal that is due.
+    /// Locked during an extension, including its retries. A regular renewal waits for this mutex,
+    /// because the extension makes that renewal unnecessary.
     extending: tokio::sync::Mutex<()>,
-    /// Notified when the term changes, at an export, and when the release begins.
+    /// Notified when the term changes, when the lock is exported, and when its release begins.
     pub(crate) changed: Notify,
     loss: Notify,
-    /// Kept here and not by the task, since the release needs a runtime that is awake too.
+    /// Keeps the runtime's timers and sockets working. The lease owns this, rather than the renewal
+    /// task, because the release needs it after that task has ended.
     pub(super) awake: OnceLock<Arc<Awake>>,
 }
 
@@ -49,7 +52,7 @@ struct State {
     is_over: bool,
     is_releasing: bool,
     has_task: bool,
-    /// The last failure of a renewal or release that says more than a timeout.
+    /// The last error of a renewal or release, not counting timeouts.
     cause: Option<RedisError>,
     loss_cause: Option<String>,
     /// The hold's event until it is sent. `None` if there was no listener at the grant.
@@ -89,7 +92,8 @@ impl Lease {
         })
     }
 
-    /// Reads the clock, and returns the state of a lease that is still running.
+    /// Returns the locked state if the lease is still running. If the clock shows that the lease
+    /// has expired, this marks the lock as lost.
     fn running(&self) -> Option<MutexGuard<'_, State>> {
         let state = locked(&self.state);
         if !state.is_over && Instant::now() < state.term.end {
@@ -108,7 +112,7 @@ impl Lease {
         None
     }
 
-    /// Like `running`, until the release begins.
+    /// Like `running`, but also returns `None` once the release has begun.
     fn kept(&self) -> Option<MutexGuard<'_, State>> {
         self.running().filter(|state| !state.is_releasing)
     }
@@ -121,7 +125,7 @@ impl Lease {
         self.running().map(drop).ok_or(Error::Lost)
     }
 
-    /// The term, until the lock is lost or its release begins.
+    /// Returns the current term, or `None` once the lease is over or its release has begun.
     pub(crate) fn term(&self) -> Option<Term> {
         self.kept().map(|state| state.term)
     }
@@ -131,7 +135,8 @@ impl Lease {
         Some(self.route.explain(&self.holder.key, cause)).filter(|error| !is_no_reply(error))
     }
 
-    /// Reads the clock.
+    /// Returns why the lock was lost. It checks the clock first, to detect an expiry that no timer
+    /// has noticed yet.
     pub(crate) fn loss_cause(&self) -> Option<String> {
         drop(self.running());
         locked(&self.state).loss_cause.clone()
@@ -141,7 +146,8 @@ impl Lease {
         locked(&self.state).term.ttl
     }
 
-    /// Reads the clock at each poll, since timers are late after a blocked runtime.
+    /// Waits until the lock is lost. Each poll checks the clock, because timers fire late after the
+    /// runtime was blocked.
     pub(crate) async fn lost(&self) {
         let mut loss = pin!(self.loss.notified());
         poll_fn(|context| match self.end() {
@@ -151,7 +157,8 @@ impl Lease {
         .await;
     }
 
-    /// Runs `work` until the lock is lost. Its timer wakes the callers of `lost` too.
+    /// Runs `work`, and cancels it if the lock is lost first. The timer in here detects the lease's
+    /// expiry, which also wakes the callers of `lost`.
     pub(crate) async fn while_held<T>(&self, work: impl Future<Output = T>) -> Result<T, Error> {
         let watch = async {
             loop {
@@ -168,13 +175,15 @@ impl Lease {
         }
     }
 
-    /// Returns true once, to the task that is to renew this lease.
+    /// Claims the job of renewing this lease. Only the first call returns true, and only while the
+    /// lease still needs renewing.
     pub(crate) fn take_renewing(&self) -> bool {
         self.kept()
             .is_some_and(|mut state| !mem::replace(&mut state.has_task, true))
     }
 
-    /// Counts the lock as lost if nothing will renew or release it.
+    /// Marks the lock as lost because its renewal task has ended, unless the task ended for a
+    /// release.
     pub(crate) fn abandon(&self) {
         let state = locked(&self.state);
         if !state.is_releasing {
@@ -182,22 +191,23 @@ impl Lease {
         }
     }
 
-    /// From now on the term does not change.
+    /// Stops the renewals. The term does not change after this call.
     pub(crate) fn begin_release(&self) {
         locked(&self.state).is_releasing = true;
         self.changed.notify_waiters();
     }
 
-    /// Retries until there is an outcome. A renewal that is due has nobody to report a refusal to,
-    /// and retries after that too.
+    /// Renews the lease, and retries transient errors. A `Due` renewal has no caller to which it
+    /// could return an error, so it retries permanent errors too.
     pub(crate) async fn renew(&self, renewal: Renewal) -> RedisResult<()> {
         let _extending = match renewal {
             Renewal::Extension(_) => Some(self.extending.lock().await),
             _ => None,
         };
         let mut backoff = self.route.backoff();
-        // Read anew only after a pause. The rest shrinks during each round trip, so with a module
-        // that names no limit there would always be a shorter lease to ask for at once.
+        // Recompute the remaining minimum hold only after a pause. It shrinks during each round
+        // trip, so against a module that does not name its limit, the loop would keep trying
+        // slightly shorter leases without ever pausing.
         let mut min_hold = self.hold_left();
         while let Err(error) = self.attempt(renewal).await {
             if !matches!(renewal, Renewal::Extension(_)) && self.follow_limit(&error, min_hold) {
@@ -215,7 +225,8 @@ impl Lease {
         Ok(())
     }
 
-    /// Returns whether the next renewal asks for less, because the server refused this one.
+    /// Lowers the lease's `ttl` if the server refused it as too long and the application did not
+    /// set it. Returns whether it was lowered.
     fn follow_limit(&self, error: &RedisError, min_hold: Duration) -> bool {
         let term = &mut locked(&self.state).term;
         let mut settings = Settings {
@@ -238,7 +249,8 @@ impl Lease {
         let Some(before) = self.term() else {
             return Ok(());
         };
-        // The request that had the turn may have made this one needless.
+        // A renewal that finished while this one waited for `turn` may have made this one
+        // unnecessary.
         match renewal {
             Renewal::Due if before.due.is_none_or(|due| Instant::now() < due) => return Ok(()),
             Renewal::Claim if before.is_claimed => return Ok(()),
@@ -253,7 +265,8 @@ impl Lease {
         let length = length.min(before.rest(sent));
         match self.kept() {
             None => return Ok(()),
-            // The nodes of a quorum never shorten a lease.
+            // The nodes of a quorum never shorten a lease, so an unanswered renewal cannot bring
+            // the end forward.
             Some(_) if self.route.is_quorum() => {}
             Some(mut state) => state.term.expect(sent, length),
         }
@@ -262,7 +275,8 @@ impl Lease {
             .send(&self.route.renew(key, owner, self.token, length))
             .await;
 
-        // A lost lock stays lost, and the release may have overtaken this renewal.
+        // Ignore the reply if the lock was lost meanwhile, since a loss is final. Also ignore it
+        // after the release has begun, which may have reached the server before this renewal.
         let Some(mut state) = self.kept() else {
             return Ok(());
         };
@@ -292,7 +306,7 @@ impl Lease {
         Ok(())
     }
 
-    /// Ends this process's part in the lease, and leaves it on the server.
+    /// Stops renewing the lease in this process without releasing the lock, and returns its handle.
     pub(crate) async fn export(&self) -> Result<Handle, Error> {
         if self.holder.settings.max_hold.is_some() {
             return Err(Error::Invalid(
@@ -320,7 +334,7 @@ impl Lease {
         })
     }
 
-    /// Makes one attempt, since the command may not be safe to repeat.
+    /// Sends a guarded command. It is never retried, because the command may not be safe to repeat.
     pub(crate) async fn guard(&self, command: &Cmd) -> Result<Value, Error> {
         let Route::Server(transport, _) = &self.route else {
             return Err(Error::Unsupported(
@@ -342,13 +356,14 @@ impl Lease {
         }
     }
 
-    /// Retries for as long as the caller waits. Also for a lost lock, which the server may still
-    /// have.
+    /// Releases the lock, and retries transient errors until the future is dropped. The release is
+    /// sent even for a lost lock, because the server may still have it.
     pub(crate) async fn release(self: &Arc<Self>) -> Result<(), Error> {
         let was_held = if self.hold_left().is_zero() {
             self.send_release(Some(self.token)).await
         } else if let Some(until) = self.hold_until.filter(|_| self.route.is_quorum()) {
-            // If the lease is over by then, a token would make the coordinator count a loss.
+            // Omit the token if the lease expires within the minimum hold. The coordinator counts a
+            // release with a token as a lost lease if it finds no lock.
             let token = (locked(&self.state).term.end > until).then_some(self.token);
             let lease = self.clone();
             tokio::spawn(async move {
@@ -368,7 +383,8 @@ impl Lease {
         Ok(was_held.map(drop)?)
     }
 
-    /// Releases the lock, or cuts its lease to the rest of the minimum hold.
+    /// Releases the lock. During the minimum hold, it instead shortens the lease to end with that
+    /// hold. Returns whether the lock was still held.
     async fn send_release(&self, token: Option<u64>) -> RedisResult<bool> {
         let Holder { key, owner, .. } = &self.holder;
         let is_remembered = !self.route.is_quorum() && self.hold_left().is_zero();
@@ -382,11 +398,14 @@ impl Lease {
             .repeat(key, Lane::Release, self.ttl(), command, note)
             .await
         {
-            // The server's limit has fallen. The lease stays as it is, and covers the hold.
+            // The server's limit on leases has been lowered below the rest of the minimum hold. The
+            // existing lease stays in place, and it covers that hold.
             Err(error) if allowed_ttl(&error, self.holder.settings).is_some() => return Ok(true),
             last => last?,
         };
-        // Only `LOCK.RELEASE` repeats its reply when an earlier attempt has freed the lock.
+        // A retry may find the lock gone because an earlier attempt freed it, which is no loss. A
+        // single server remembers a plain `LOCK.RELEASE` and repeats its reply, so that case needs
+        // no guess.
         let may_have_freed = last.is_repeat && !is_remembered && self.hold_left().is_zero();
         Ok(decode_held(&last.reply)? || may_have_freed)
     }
@@ -397,12 +416,13 @@ impl Lease {
         })
     }
 
-    /// Ends the lease without a notice of loss.
+    /// Marks the lease as over without logging or signalling a loss.
     fn finish(&self) {
         locked(&self.state).is_over = true;
     }
 
-    /// Notes that the server has refused the token. A lease that was over before keeps its cause.
+    /// Marks the lock as lost because the server no longer knows its token. If the lease had
+    /// expired before, the expiry remains the cause.
     fn deny(&self) {
         if let Some(state) = self.running() {
             self.lose(state, NOT_HELD);

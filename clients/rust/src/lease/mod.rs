@@ -1,4 +1,4 @@
-//! A lock that is held, lost or released, and the arithmetic of its lease.
+//! Tracks and renews granted locks, and calculates when their leases end.
 
 mod alarm;
 mod handle;

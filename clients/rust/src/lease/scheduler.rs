@@ -1,11 +1,11 @@
-//! When leases are renewed.
+//! Runs the task that renews each lease.
 //!
-//! Tokio's timer keeps the leases in order. Each is a task on the runtime of its holder, so that it
-//! does not depend on whichever runtime used the `Locks` first.
+//! Each lease has its own task, which sleeps on tokio's timer. The task runs on the runtime that
+//! acquired the lock, so it does not depend on whichever runtime used the `Locks` first.
 //!
-//! Starting and ending a task wakes other workers, which costs more than all else that the package
-//! does for a free lock. So on a multi-threaded runtime, a new lease gets its task only when the
-//! [`alarm`] next rings.
+//! Starting and ending a task wakes other workers, which costs more than everything else that the
+//! package does for an uncontended lock. So on a multi-threaded runtime, a new lease gets its task
+//! only at the next ring of the [`alarm`], by which time most locks are released.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +17,10 @@ use tokio::time::{Instant, timeout_at};
 use super::alarm;
 use super::held::{Lease, Renewal};
 
-/// A lease that needs its task sooner than this does not rely on the alarm's being on time.
+/// If a renewal is due sooner than this, its task is started at once, since the alarm may be late.
 const SOON: Duration = alarm::INTERVAL.saturating_mul(10);
 
-/// Tells the work if the task is dropped with its runtime.
+/// Marks the lock as lost if its renewal task is dropped, as happens when the runtime shuts down.
 struct Scheduled(Arc<Lease>);
 
 impl Drop for Scheduled {
@@ -29,7 +29,7 @@ impl Drop for Scheduled {
     }
 }
 
-/// Renews a lease until it is lost, or its release begins.
+/// Arranges for a lease to be renewed until it is lost or its release begins.
 pub(crate) async fn schedule(lease: &Arc<Lease>, runtime: &Handle) {
     let Some(term) = lease.term() else { return };
     let can_wait = has_workers(runtime) && term.due.unwrap_or(term.end) > Instant::now() + SOON;
@@ -39,7 +39,8 @@ pub(crate) async fn schedule(lease: &Arc<Lease>, runtime: &Handle) {
     }
 }
 
-/// Gives a lease its task, unless it has one. That must precede a change of its term.
+/// Starts the lease's renewal task, unless it has one. Call this before changing the lease's term,
+/// because the new term may be due before the alarm would start the task.
 pub(crate) fn start_task(lease: &Arc<Lease>, runtime: &Handle) {
     if lease.take_renewing() {
         let scheduled = Scheduled(lease.clone());
@@ -53,8 +54,9 @@ pub(crate) fn start_task(lease: &Arc<Lease>, runtime: &Handle) {
     }
 }
 
-/// A task that was just spawned or woken stays with this worker, where no other can take it. The
-/// caller may compute next, so that task gets to set its timer first.
+/// Yields, so that the renewal task can set its timer. Tokio keeps a task that was just spawned or
+/// woken on the current worker, where no other worker can steal it. It would not run if the caller
+/// blocked this worker next.
 pub(crate) async fn let_renewals_run(runtime: &Handle) {
     if has_workers(runtime) {
         yield_now().await;

@@ -1,4 +1,5 @@
-//! When a lease ends, and when and for how long it is renewed. No I/O and no clock.
+//! Calculates when a lease ends, when it is renewed, and what length a renewal asks for. This
+//! module does no I/O and reads no clock.
 
 use std::time::Duration;
 
@@ -9,24 +10,28 @@ use crate::protocol::{CLAIM_DELAY, Notice, Settings, round_up};
 #[derive(Clone, Copy)]
 pub(crate) struct Term {
     pub(crate) ttl: Duration,
-    /// Until an extension, which sets the `ttl`.
+    /// Whether `ttl` may be lowered to the server's limit. An extension sets the `ttl` explicitly,
+    /// and turns this off.
     pub(crate) follows_limit: bool,
-    /// By this process's clock, and no later than on the server.
+    /// When the lease ends by this process's clock. The lease on the server ends no sooner.
     pub(crate) end: Instant,
-    /// The next renewal. None for a fixed lease that has reached its target, and the last lease.
+    /// When the next renewal is due. `None` if the lease already reaches its `target` or is the
+    /// last lease of a maximum hold.
     pub(crate) due: Option<Instant>,
-    /// When a fixed lease is meant to end.
+    /// When a fixed lease is meant to end. `None` for a lease that is renewed indefinitely.
     pub(crate) target: Option<Instant>,
     /// The end of the maximum hold. It never moves.
     pub(crate) max_hold_deadline: Option<Instant>,
-    /// The shortest renewal without a reply. It may still arrive, and replace a longer lease.
+    /// The shortest lease that an unanswered renewal has asked for. That request may still reach
+    /// the server and replace a longer lease, so no later renewal is trusted for longer than this.
     pub(crate) cap: Option<Duration>,
-    /// False from a grant by message to the first renewal.
+    /// Whether the server has confirmed this lease. A grant that came in a notification is
+    /// unconfirmed until its first renewal.
     pub(crate) is_claimed: bool,
 }
 
 impl Term {
-    /// The term after a reply that promised `validity`.
+    /// Returns the term of a lease that the server confirmed for `validity`, counted from `sent`.
     pub(crate) fn confirmed(
         settings: Settings,
         sent: Instant,
@@ -47,8 +52,9 @@ impl Term {
         term
     }
 
-    /// The term of a grant by message, if enough of it is left. `first` is when the request was
-    /// first sent: no place on any server is older, and the span counts from the place.
+    /// Returns the term of a grant that came in a notification, or `None` if less than two thirds
+    /// of the `ttl` are left. The notice's span counts from when the request joined the queue. That
+    /// cannot have been before `first`, when the request was first sent.
     pub(crate) fn announced(
         settings: Settings,
         first: Instant,
@@ -71,32 +77,35 @@ impl Term {
         })
     }
 
-    /// Starts the maximum hold, if there is one, at the arrival of a reply.
+    /// Applies the maximum hold, if there is one. It counts from when the grant `arrived`.
     pub(crate) fn limited(mut self, settings: Settings, arrived: Instant) -> Self {
         self.max_hold_deadline = settings.max_hold.map(|hold| arrived + hold);
         self.stop_at_limit();
         self
     }
 
-    /// The longest lease that may be asked for.
+    /// The time left of the maximum hold, which no renewal may exceed. `Duration::MAX` if there is
+    /// no maximum hold.
     pub(crate) fn rest(&self, now: Instant) -> Duration {
         self.max_hold_deadline.map_or(Duration::MAX, |limit| {
             round_up(limit.saturating_duration_since(now))
         })
     }
 
-    /// Whether this is the last lease of a maximum hold. A shorter extension ends that.
+    /// Whether this is the final lease of a maximum hold, which is not renewed. An extension to an
+    /// earlier end makes the renewals resume.
     fn is_last(&self) -> bool {
         self.max_hold_deadline.is_some() && self.due.is_none()
     }
 
-    /// Whether the maximum hold is to blame if the lease is found to be over now.
+    /// Whether an expiry that is noticed at `now` should be attributed to the maximum hold.
     pub(crate) fn ends_at_limit(&self, now: Instant) -> bool {
         self.is_last() || self.rest(now).is_zero()
     }
 
-    /// For a quorum that was asked for the whole rest. It confirms less, so its leases would
-    /// approach the deadline for ever.
+    /// Stops the renewals after a quorum was asked for all that is left of the maximum hold. A
+    /// quorum always confirms slightly less than it is asked for, so renewals would otherwise never
+    /// reach the end.
     pub(crate) fn make_last(&mut self) {
         self.due = None;
     }
@@ -107,14 +116,15 @@ impl Term {
         }
     }
 
-    /// The lease that a renewal asks for, apart from the limit.
+    /// The length of lease that a renewal should ask for, before the maximum hold is applied.
     pub(crate) fn renewal(&self, now: Instant) -> Duration {
         self.target.map_or(self.ttl, |target| {
             round_up(target.saturating_duration_since(now))
         })
     }
 
-    /// Assumes the worst of a `LOCK.RENEW` about to be sent: that it takes effect without a reply.
+    /// Prepares for a `LOCK.RENEW` that is about to be sent. It assumes the worst case: the request
+    /// shortens the lease to `length`, and its reply never arrives.
     pub(crate) fn expect(&mut self, now: Instant, length: Duration) {
         self.cap = Some(self.capped(length));
         if now + length < self.end {

@@ -1,4 +1,4 @@
-//! What a caller can act on, and which failures are worth a retry.
+//! Defines the public error type, and classifies Redis errors as transient or permanent.
 
 use std::io;
 use std::time::Duration;
@@ -8,38 +8,40 @@ use redis::{ErrorKind, RedisError, RetryMethod};
 use super::constants::MIN_GUESSED_TTL;
 use super::wire::{Settings, round_down};
 
-/// Ends the refusals of `lock.max-ttl` and `lock.quorum-max-ttl`, which have no code of their own.
+/// These words identify a refusal due to `lock.max-ttl` or `lock.quorum-max-ttl`, which has no
+/// error code of its own.
 const TTL_TOO_LONG: &str = "max-ttl allows";
 
 const NO_REPLY: &str = "no reply from the server";
 
-/// Why a lock was not granted, or not kept.
+/// Why an operation on a lock failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The lock was not granted within the time that the caller would wait.
+    /// The lock was still taken when the caller's wait ended.
     #[error("the lock was not granted in time")]
     Busy,
     /// The lock was lost before it was released, so somebody else may have worked at the same time.
     /// [`LockGuard::loss_cause`](crate::LockGuard::loss_cause) says why.
     #[error("the lock was lost")]
     Lost,
-    /// The owner would wait for itself, directly or through other owners.
+    /// Waiting would be a deadlock: the owner would wait for itself, directly or through other
+    /// owners.
     #[error("{0}")]
     Deadlock(#[source] redis::RedisError),
-    /// As many requests wait already as the server allows.
+    /// The server's limit on the number of waiting requests has been reached.
     #[error("{0}")]
     QueueFull(#[source] redis::RedisError),
     /// [`Locks::close`](crate::Locks::close) was called.
     #[error("the locks are closed")]
     Closed,
-    /// A quorum cannot keep this kind of lock. Nothing was sent.
+    /// A quorum does not support this setting or operation. No request was sent.
     #[error("{0}")]
     Unsupported(&'static str),
-    /// A setting, a handle or the call itself is wrong. Nothing was sent.
+    /// A setting, a handle or the call itself is invalid. No request was sent.
     #[error("{0}")]
     Invalid(&'static str),
-    /// The command failed, or had no answer.
+    /// A Redis command failed or got no reply.
     #[error(transparent)]
     Redis(redis::RedisError),
 }
@@ -84,7 +86,8 @@ pub(crate) fn slow_link(ttl: Duration) -> RedisError {
     timed_out(with_ttl(text, ttl))
 }
 
-/// Adds the length of an expired lease, which reveals a `ttl` in the wrong unit.
+/// Appends the `ttl` to a message about an expired lease, which helps users to spot a `ttl` in the
+/// wrong unit.
 pub(crate) fn with_ttl(text: &str, ttl: Duration) -> String {
     format!("{text} (ttl {} ms)", ttl.as_millis())
 }
@@ -93,7 +96,7 @@ pub(crate) fn is_unknown_command(error: &RedisError) -> bool {
     error.code() == Some("ERR") && error.to_string().contains("unknown command")
 }
 
-/// Whether another server may be the primary by now.
+/// Whether the error suggests that another server may have become the primary.
 pub(crate) fn needs_lookup(error: &RedisError) -> bool {
     match error.code() {
         Some(code) => matches!(code, "READONLY" | "NOREPLICAS" | "MASTERDOWN"),
@@ -101,7 +104,8 @@ pub(crate) fn needs_lookup(error: &RedisError) -> bool {
     }
 }
 
-/// Whether a retry may succeed. Redirections get here when redis-rs has followed too many.
+/// Whether a retry may succeed. `MOVED` and `ASK` reach this function only when redis-rs has given
+/// up following redirections.
 pub(crate) fn is_transient(error: &RedisError) -> bool {
     match error.code() {
         Some(
@@ -113,7 +117,7 @@ pub(crate) fn is_transient(error: &RedisError) -> bool {
     }
 }
 
-/// Whether the error says that there is no connection, and not why.
+/// Whether the error only says that there is no connection, without the reason.
 pub(crate) fn hides_cause(error: &RedisError) -> bool {
     error.kind() == ErrorKind::ClusterConnectionNotFound
 }
@@ -125,18 +129,18 @@ pub(crate) fn is_full(error: &RedisError) -> bool {
         .is_some_and(|detail| detail.starts_with("max number of clients"))
 }
 
-/// Whether a coordinator is to be left for the next.
+/// Whether the error means that requests should move on to the next coordinator.
 pub(crate) fn cannot_serve(error: &RedisError) -> bool {
     is_transient(error) || is_full(error)
 }
 
-/// The longest lease to ask for, if the server refused the `ttl` as too long. Older modules do not
-/// name their limit, so it is approached by halves.
+/// If the server refused the `ttl` as too long, returns the lease to ask for instead. Older modules
+/// do not name their limit, so for them the `ttl` is halved at each refusal.
 pub(crate) fn allowed_ttl(error: &RedisError, settings: Settings) -> Option<Duration> {
     if !matches!(error.code(), Some("ERR" | "NOQUORUM")) {
         return None;
     }
-    // A coordinator quotes several nodes.
+    // A coordinator's error can quote the limits of several nodes. The lowest one applies.
     let limits = error.detail()?.split(TTL_TOO_LONG).skip(1).map(|rest| {
         let number = rest
             .strip_prefix(": ")

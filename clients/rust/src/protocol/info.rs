@@ -1,19 +1,19 @@
-//! Who holds a lock.
+//! Decodes the replies that describe a lock and its holders.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use redis::{FromRedisValue, RedisResult, Value, from_redis_value_ref};
 
-/// What [`Locks::inspect`](crate::Locks::inspect) saw.
+/// The state of a lock, as returned by [`Locks::inspect`](crate::Locks::inspect).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct LockInfo {
-    /// Whether the lock is held by readers or by permits.
+    /// Whether the lock is held as a read lock or as a semaphore.
     pub is_shared: bool,
     /// The time until the last lease ends. `None` if the lock is free, or never expires.
     pub ttl: Option<Duration>,
-    /// How many requests wait. A quorum does not tell.
+    /// The number of waiting requests. `None` over a quorum, which does not report them.
     pub waiters: Option<u64>,
     /// Up to 100 of the holders.
     pub holders: Vec<HolderInfo>,
@@ -24,14 +24,16 @@ pub struct LockInfo {
 pub struct HolderInfo {
     /// The name of the lock.
     pub key: String,
-    /// Who holds it. Bytes that are not UTF-8 are replaced.
+    /// The holder's name. Bytes that are not valid UTF-8 are replaced with U+FFFD.
     pub owner: String,
-    /// `None` for a lock of other software, and for a reader over a quorum.
+    /// The fencing token. `None` if other software wrote the lock, and for a shared lock over a
+    /// quorum.
     pub token: Option<u64>,
-    /// What is left of the lease. `None` if it never expires.
+    /// The time left of the lease. `None` if it never expires.
     pub ttl: Option<Duration>,
     pub(crate) owner_bytes: Vec<u8>,
-    /// How often the owner has entered the lock on the server.
+    /// The owner's re-entry count on the server, which is the number of releases needed to evict
+    /// it.
     pub(crate) holds: u64,
 }
 
@@ -102,7 +104,7 @@ pub(crate) fn is_persistent_foreign_key(reply: &Value) -> bool {
     layout.is_ok_and(|layout| layout != "module") && matches!(ttl, Ok(-1))
 }
 
-/// A map in a reply, in either version of the protocol.
+/// The fields of a map reply, which RESP2 sends as a flat array and RESP3 as a map.
 pub(crate) struct Fields(HashMap<String, Value>);
 
 impl Fields {

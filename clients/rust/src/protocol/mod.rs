@@ -1,4 +1,4 @@
-//! Constants, commands, replies and errors. No I/O.
+//! Defines the constants, commands, replies and errors. This layer does no I/O.
 
 mod constants;
 mod error;

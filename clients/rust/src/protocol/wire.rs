@@ -1,4 +1,4 @@
-//! Requests, replies and messages.
+//! Builds requests, and decodes replies and notifications.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ pub(crate) enum Mode {
     Limit { limit: u32, permits: u32 },
 }
 
-/// What a request does if the lock is taken.
+/// Whether a request joins, skips or leaves the server's queue if the lock is taken.
 #[derive(Clone, Copy)]
 pub(crate) enum Queue<'a> {
     Skip,
@@ -22,23 +22,24 @@ pub(crate) enum Queue<'a> {
     Leave,
 }
 
-/// How a lock is kept.
+/// The settings that determine how long a lock is held and whether it is renewed.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Settings {
     pub(crate) ttl: Duration,
     pub(crate) is_fixed: bool,
-    /// The caller has set no `ttl`, and the lease is renewed: a shorter one serves as well.
+    /// Whether `ttl` may be lowered to the server's limit. This is true if the lease is renewed and
+    /// the application has not set a `ttl`.
     pub(crate) follows_limit: bool,
     pub(crate) min_hold: Duration,
     pub(crate) max_hold: Option<Duration>,
 }
 
-/// What every command about one hold repeats.
+/// The key, owner and settings from which the commands for one hold are built.
 #[derive(Clone)]
 pub(crate) struct Holder {
     pub(crate) key: String,
     pub(crate) owner: String,
-    /// As it was at the grant.
+    /// The settings at the time of the grant. Later changes to the `ttl` are in the lease's `Term`.
     pub(crate) settings: Settings,
 }
 
@@ -65,7 +66,7 @@ impl Holder {
         command
     }
 
-    /// A `block` of zero waits for ever.
+    /// Builds a `LOCK.QACQUIRE`. It waits for `block`, or without a time limit if `block` is zero.
     pub(crate) fn acquire_on_quorum(&self, mode: Mode, block: Option<Duration>) -> Cmd {
         let shared = matches!(mode, Mode::Shared).then_some("SHARED");
         let block = block.map(|block| ("BLOCK", milliseconds(block)));
@@ -81,7 +82,7 @@ impl Holder {
         for argument in guarded.args_iter() {
             match argument {
                 Arg::Simple(bytes) => command.arg(bytes),
-                // The cursor of a scan.
+                // The only other kind of argument is the cursor of a scan, which starts at 0.
                 _ => command.arg(0),
             };
         }
@@ -99,7 +100,7 @@ impl Holder {
     }
 }
 
-/// Begins a command, with room for the usual arguments.
+/// Starts a command on `key`, and reserves enough capacity for the usual arguments.
 pub(crate) fn request(name: &str, key: &str) -> Cmd {
     let mut command = Cmd::with_capacity(12, 256 + key.len());
     command.arg(name).arg(key);
@@ -141,7 +142,7 @@ pub(crate) fn decode_quorum_grant(reply: &Value) -> RedisResult<Option<(u64, Dur
     }
 }
 
-/// Decodes a reply to `LOCK.RENEW` or `LOCK.RELEASE`.
+/// Decodes a reply to `LOCK.RENEW` or `LOCK.RELEASE` into whether the lock was still held.
 pub(crate) fn decode_held(reply: &Value) -> RedisResult<bool> {
     match reply {
         Value::Int(1) => Ok(true),
@@ -150,16 +151,18 @@ pub(crate) fn decode_held(reply: &Value) -> RedisResult<bool> {
     }
 }
 
-/// A grant in a message.
+/// A grant that the server has announced in a notification.
 #[derive(Clone, Copy)]
 pub(crate) struct Notice {
     pub(crate) token: u64,
-    /// From the start of the place to the end of the unclaimed grant.
+    /// The time from when the request joined the queue until the grant expires if it is not
+    /// renewed.
     pub(crate) span: Duration,
     pub(crate) arrived: Instant,
 }
 
-/// Decodes a message into a request id and a grant. No grant means "ask again".
+/// Decodes a notification into a request id and a grant. If it has no grant, the waiter must send
+/// its request again.
 pub(crate) fn decode_message(text: &str, arrived: Instant) -> (&str, Option<Notice>) {
     let mut words = text.split(' ');
     let id = words.next().unwrap_or_default();
@@ -198,7 +201,7 @@ pub(crate) fn random_id() -> String {
     id
 }
 
-/// Rounds to what the server is told.
+/// Rounds down to whole milliseconds, the unit in which times are sent to the server.
 pub(crate) fn round_down(duration: Duration) -> Duration {
     Duration::from_millis(milliseconds(duration))
 }

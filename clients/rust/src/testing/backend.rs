@@ -1,4 +1,5 @@
-//! The adapter that puts the table in the place of a server: its clock, outages and messages.
+//! The adapter behind `MemoryServer`. It adds a clock, simulated outages and notifications to the
+//! lock table.
 
 use std::collections::HashMap;
 use std::io;
@@ -20,7 +21,7 @@ use crate::runtime::locked;
 #[derive(Clone, Default)]
 pub(super) struct Backend {
     state: Arc<Mutex<State>>,
-    /// Wakes the subscriptions.
+    /// Notified after each change to the state, so that subscriptions check for new messages.
     changed: Arc<Notify>,
 }
 
@@ -28,7 +29,8 @@ pub(super) struct Backend {
 struct State {
     table: Table,
     is_down: bool,
-    /// By token. A handle that was resumed gives one token a second holder.
+    /// The holders to tell of a revocation, by token. A token can have several holders, because a
+    /// resumed handle keeps its token.
     holders: HashMap<u64, Vec<Weak<dyn Revocable>>>,
 }
 
@@ -60,7 +62,7 @@ impl Backend {
         outcome
     }
 
-    /// Returns whether the key was free.
+    /// Takes the key for a made-up owner if it is free. Returns whether it was free.
     pub(super) fn occupy(&self, key: &str) -> bool {
         let request = Request {
             owner: "somebody else".to_owned(),
@@ -72,11 +74,12 @@ impl Backend {
         })
     }
 
-    /// Returns whether the key was held.
+    /// Ends all holds on the key. Returns whether there were any.
     pub(super) fn revoke(&self, key: &str) -> bool {
         self.write(|state, _| {
             let tokens = state.table.revoke(key);
-            // Before the next waiter gets the key, so that two never count as holders.
+            // Tell the holders before the next waiter gets the key, so that the old and the new
+            // holder never both believe that they hold it.
             let holders = tokens
                 .iter()
                 .filter_map(|token| state.holders.remove(token));
@@ -95,8 +98,9 @@ impl Backend {
         self.read(|state, _| state.table.held_keys())
     }
 
-    /// Returns `None` when the connection breaks. Only waiters care when exactly a lease expires,
-    /// so the timer for that is here, and the server needs no task.
+    /// Waits for the next message on `channel`, or returns `None` if the server is unreachable.
+    /// Only waiters need to be woken when a lease expires, so this function runs that timer, and
+    /// the server needs no task of its own.
     async fn next_message(&self, channel: &str) -> Option<String> {
         loop {
             let changed = self.changed.notified();
@@ -116,7 +120,7 @@ impl Backend {
 impl Adapter for Backend {
     fn send<'a>(&'a self, command: &'a Cmd) -> BoxFuture<'a, RedisResult<Value>> {
         Box::pin(async {
-            // Other tasks run during a real request too, and a test must meet their races.
+            // Yield as a real request does, so that tests meet the same races with other tasks.
             yield_now().await;
             self.write(|state, now| {
                 state.connect()?;

@@ -1,4 +1,5 @@
-//! Reads the requests that this package sends, and replies from the table as the module would.
+//! Parses the requests that this package sends, and answers them from the table as the module
+//! would.
 
 use std::num::NonZeroU32;
 use std::str::FromStr;
@@ -10,7 +11,8 @@ use tokio::time::Instant;
 use super::table::{Entry, Refusal, Request, Table};
 use crate::protocol::{MAX_TIME, Mode, Queue, Reply, milliseconds};
 
-// What a server with default settings refuses must not pass a test.
+// These are the limits of a server with default settings. `MemoryServer` enforces them, so that a
+// test cannot pass with values that such a server refuses.
 const MAX_KEEP: Duration = Duration::from_secs(60);
 const MAX_OWNER_BYTES: usize = 512;
 const MAX_PERMITS: u32 = 1000;
@@ -100,7 +102,7 @@ fn parse_limit(limit: &str, permits: &str) -> RedisResult<Mode> {
     Ok(Mode::Limit { limit, permits })
 }
 
-/// The fields of `LOCK.INFO` that the package reads.
+/// Builds a reply to `LOCK.INFO` with only the fields that the package reads.
 fn describe(entry: &Entry, now: Instant) -> Value {
     let ttl =
         |end: Option<Instant>| end.map_or(Value::Int(-1), |end| integer(milliseconds(end - now)));

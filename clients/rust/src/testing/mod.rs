@@ -1,4 +1,4 @@
-//! Locks in memory, for tests of code that locks. Needs the feature `testing`.
+//! An in-memory server for testing code that uses locks. It needs the feature `testing`.
 
 mod backend;
 mod commands;
@@ -13,11 +13,12 @@ use self::backend::Backend;
 use crate::api::Locks;
 use crate::transport::Session;
 
-/// Stands in for a server with the module, without a socket. It follows tokio's clock, also a
-/// paused one, and needs no closing.
+/// An in-memory replacement for a server with the redis-lock module. It opens no socket and needs
+/// no closing. It follows tokio's clock, even when that clock is paused.
 ///
-/// It keeps all kinds of lock, but no data: [`guarded`](crate::LockGuard::guarded) fails. Clones are
-/// the same server, and two that were created apart share nothing.
+/// It supports all kinds of lock but stores no other data, so
+/// [`guarded`](crate::LockGuard::guarded) fails. Clones share their locks, while separately created
+/// servers are independent.
 ///
 /// ```
 /// use redis_lock_client::{Lock, testing::MemoryServer};
@@ -35,23 +36,24 @@ use crate::transport::Session;
 pub struct MemoryServer(Backend);
 
 impl MemoryServer {
-    /// A server that is reachable, and has no locks.
+    /// Creates a server that is reachable and has no locks.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Connects to this server. The result of each call is like the [`Locks`] of another process.
+    /// Connects to this server. Each call returns an independent [`Locks`], as if it belonged to
+    /// another process.
     #[must_use]
     pub fn locks(&self) -> Locks {
         Locks::with(Session::new(self.0.clone()))
     }
 
-    /// Lets somebody else hold the key exclusively, until [`revoke`](Self::revoke).
+    /// Makes another client hold the key exclusively until [`revoke`](Self::revoke) is called.
     ///
     /// # Panics
     ///
-    /// If the key is held.
+    /// Panics if the key is held already.
     #[track_caller]
     pub fn occupy(&self, key: &str) {
         let was_free = self.0.occupy(key);
@@ -63,21 +65,22 @@ impl MemoryServer {
     ///
     /// # Panics
     ///
-    /// If nobody holds the key, so that a test with a mistyped key fails.
+    /// Panics if nobody holds the key, so that a test with a mistyped key fails.
     #[track_caller]
     pub fn revoke(&self, key: &str) {
         let was_held = self.0.revoke(key);
         assert!(was_held, "cannot revoke {key:?}: nobody holds it");
     }
 
-    /// While this is false, every request fails with a refused connection. Leases go on expiring.
+    /// Begins or ends an outage. While the server is unreachable, every request fails with a
+    /// refused connection, and leases continue to expire.
     pub fn set_reachable(&self, is_reachable: bool) {
         self.0.set_reachable(is_reachable);
     }
 
     /// The keys that are held now, sorted.
     ///
-    /// A dropped guard is released in the background: await
+    /// A dropped guard is released in the background, so its key may still be listed. Await
     /// [`release`](crate::LockGuard::release) or [`Locks::close`] first.
     #[must_use]
     pub fn held_keys(&self) -> Vec<String> {

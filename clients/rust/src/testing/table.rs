@@ -1,4 +1,5 @@
-//! Who holds and who waits for each key, by the rules of `docs/reference/commands.md`. No I/O and no clock.
+//! Tracks the holders and waiters of each key, by the rules in `docs/reference/commands.md`. This
+//! module does no I/O and reads no clock.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -7,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::protocol::{Mode, Queue, Reply};
 
-/// How many requests of one owner the server lets wait for a lock.
+/// The most requests that one owner may have in the queue of one lock, as on a real server.
 const MAX_PLACES: usize = 100;
 
 #[derive(Clone)]
@@ -29,7 +30,7 @@ impl Request {
 pub(super) struct Hold {
     pub(super) request: Request,
     pub(super) token: u64,
-    /// None for a key that a test has occupied.
+    /// When the lease expires. `None` for a key that a test has occupied, which never expires.
     pub(super) end: Option<Instant>,
 }
 
@@ -67,8 +68,9 @@ impl Entry {
             && self.owners().all(|owner| owner != request.owner)
     }
 
-    /// Whether a request at this rank of the queue waits until every holder has left. A wait for a
-    /// permit can end with any of them, so the server takes it for part of no cycle.
+    /// Whether a request at position `rank` in the queue must wait until every holder has left. A
+    /// wait for a permit can end when any one holder leaves, so the server does not count it
+    /// towards a deadlock.
     fn needs_all_holders(&self, request: &Request, rank: usize) -> bool {
         let ahead = self.queue.iter().take(rank).map(|place| &place.request);
         let mut modes = ahead.chain([request]).map(|request| request.mode);
@@ -87,25 +89,27 @@ impl Entry {
 }
 
 pub(super) enum Refusal {
-    /// With the waits that the request would have closed to a cycle, in words.
+    /// The request would deadlock. The text describes the cycle of waiting owners.
     Deadlock(String),
     QueueFull,
 }
 
 #[derive(Default)]
 pub(super) struct Table {
-    /// Only the keys that are held.
+    /// The state of each key that is held. `settle` removes the entries of free keys.
     entries: BTreeMap<String, Entry>,
     last_token: u64,
-    /// The ids that have given up, since a withdrawal can overtake its request.
+    /// The ids of withdrawn requests. They are remembered because a withdrawal can arrive before
+    /// the request that it withdraws.
     withdrawn: BTreeSet<String>,
-    /// By channel, the ids of requests that were granted in the queue and have not been told.
+    /// The undelivered notifications of each channel. Each is the id of a queued request that has
+    /// been granted.
     messages: BTreeMap<String, VecDeque<String>>,
 }
 
 impl Table {
-    /// Ends the leases and places whose time is over, and serves the queues. It must precede every
-    /// other call.
+    /// Removes expired leases and queue entries, and grants locks to the next waiters. Call this
+    /// before every other method.
     pub(super) fn settle(&mut self, now: Instant) {
         self.entries.retain(|_, entry| {
             entry
@@ -120,7 +124,8 @@ impl Table {
                 let messages = self.messages.entry(place.channel).or_default();
                 messages.push_back(place.request.id.clone());
                 self.last_token += 1;
-                // The waiter's next request sets the lease.
+                // The grant lasts as long as the queue entry would have, until the waiter repeats
+                // its request and so starts the real lease.
                 entry.holds.push(Hold {
                     request: place.request,
                     token: self.last_token,
@@ -131,7 +136,7 @@ impl Table {
         });
     }
 
-    /// When time alone may next give a lock to a waiter.
+    /// The earliest time at which an expiring lease or queue entry may let a waiter get its lock.
     pub(super) fn next_expiry(&self) -> Option<Instant> {
         let ends = self.entries.values().filter_map(|entry| {
             let leases = entry.holds.iter().filter_map(|hold| hold.end);
@@ -152,7 +157,7 @@ impl Table {
         self.entries.get(key)
     }
 
-    /// A `ttl` of `None` never ends.
+    /// Handles a `LOCK.ACQUIRE`. If `ttl` is `None`, the lease never expires.
     pub(super) fn acquire(
         &mut self,
         key: &str,
@@ -217,7 +222,8 @@ impl Table {
         Ok(())
     }
 
-    /// Follows the wait of `waiter` for `key` to its holders, and their waits, up to `goal`.
+    /// Searches for a chain of waiting owners that leads from `waiter`, through the holders of
+    /// `key`, to the owner `goal`. Returns a description of that chain.
     fn waits_leading_to<'a>(
         &'a self,
         goal: &str,
@@ -241,8 +247,8 @@ impl Table {
         })
     }
 
-    /// Moves the end of a hold, which is how it is renewed and released. Returns whether it exists,
-    /// or `None` if the lock is free.
+    /// Sets when a hold expires, which serves both to renew and to release it. Returns whether the
+    /// hold exists, or `None` if the lock is free.
     pub(super) fn end_at(
         &mut self,
         key: &str,

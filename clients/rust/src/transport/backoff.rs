@@ -1,20 +1,20 @@
-//! The pauses between attempts.
+//! Calculates the pauses between retries.
 
 use std::time::Duration;
 
 use crate::protocol::{MAX_BACKOFF, MIN_BACKOFF};
 
-/// Growing pauses, with jitter.
+/// Exponential backoff with jitter.
 #[derive(Default)]
 pub(crate) struct Backoff {
     pause: Duration,
-    /// How many more servers are tried before each pause.
+    /// How many other servers are tried without a pause after the first one has failed.
     alternatives: usize,
     tried: usize,
 }
 
 impl Backoff {
-    /// Pauses only after each of so many servers has failed.
+    /// Creates a backoff that pauses only after all `servers` have failed in turn.
     pub(crate) fn after_each(servers: usize) -> Self {
         Self {
             alternatives: servers - 1,
@@ -22,7 +22,7 @@ impl Backoff {
         }
     }
 
-    /// How many servers are left before the next pause.
+    /// How many servers, including the current one, can still be tried before the next pause.
     pub(crate) fn untried(&self) -> u32 {
         u32::try_from(self.alternatives - self.tried + 1).unwrap_or(u32::MAX)
     }

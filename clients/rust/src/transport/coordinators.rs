@@ -1,4 +1,4 @@
-//! Which coordinator is in use, and one attempt on it.
+//! Chooses which coordinator of a quorum to use, and sends single requests to it.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ use crate::adapter::{Connection, Dialer};
 use crate::protocol::{ATTEMPT_TIMEOUT, Fields, cannot_serve, is_full, no_reply};
 use crate::runtime::{timeout_while_running, within};
 
-/// With a silent node, each probe takes the coordinator's whole node timeout. Those of many keys
-/// would use up the connections.
+/// Limits the concurrent probes per coordinator. If a node is silent, each probe takes the
+/// coordinator's whole node timeout, so probes for many keys could use up all connections.
 const PROBES_AT_ONCE: usize = 2;
 
 struct Coordinator {
@@ -40,7 +40,8 @@ pub(crate) struct Coordinators {
     pub(super) backlog: Backlog,
 }
 
-/// An open connection for one attempt. Dropping it ends the request on the coordinator.
+/// A connection that is reserved for one request. Dropping it closes the connection, which ends the
+/// request on the coordinator.
 pub(crate) struct Reservation<'a> {
     coordinators: &'a Coordinators,
     pub(crate) index: usize,
@@ -77,7 +78,8 @@ impl Coordinators {
         self.current.load(Ordering::Relaxed)
     }
 
-    /// Moves on from a coordinator that has failed, unless another request has done so.
+    /// Switches to the next coordinator if `error` shows that the one at `index` cannot serve,
+    /// unless another request has switched already.
     pub(crate) fn report(&self, index: usize, error: &RedisError) {
         if cannot_serve(error) {
             let next = (index + 1) % self.count();
@@ -93,13 +95,14 @@ impl Coordinators {
             .find_map(|coordinator| coordinator.pool.unfinished_handshake())
     }
 
-    /// Opens a connection for `BLOCK`, which does not count towards the bound.
+    /// Opens a connection for a request with `BLOCK`. It does not count towards
+    /// `QUORUM_CONNECTIONS`.
     pub(crate) async fn dedicated(&self, index: usize) -> RedisResult<Box<dyn Connection>> {
         within(ATTEMPT_TIMEOUT, self.all[index].pool.dialer.dial()).await
     }
 
-    /// Waits for room, then for a connection to the given coordinator or else the current one.
-    /// `limit` applies to connecting, and again to the reply.
+    /// Waits for a free connection to the coordinator `fixed`, or to the current one if that is
+    /// `None`. `limit` is the timeout for connecting, and separately for the reply.
     pub(crate) async fn reserve(
         &self,
         fixed: Option<usize>,
@@ -131,8 +134,8 @@ impl Coordinators {
         }
     }
 
-    /// Sends an inspection to one coordinator. A failure also fails the probes that wait behind
-    /// it, which would otherwise time out one after the other.
+    /// Sends an inspection to one coordinator. If it fails, the other pending probes of that
+    /// coordinator fail too, instead of timing out one after the other.
     pub(crate) async fn probe(&self, index: usize, command: &Cmd) -> RedisResult<Value> {
         let coordinator = &self.all[index];
         let attempt = async {
@@ -159,8 +162,9 @@ impl Coordinators {
 }
 
 impl Coordinator {
-    /// Waits for room for as long as other requests get replies. Those that fill the room of a
-    /// silent coordinator may have far more time than this one.
+    /// Waits for a free connection, but fails if the coordinator answers no request for `limit`.
+    /// The requests that occupy a silent coordinator's connections may have much longer timeouts
+    /// than this one.
     async fn enter(&self, lane: Lane, limit: Duration) -> RedisResult<Ticket> {
         let mut ticket = pin!(self.room.enter(lane));
         loop {
@@ -181,7 +185,8 @@ impl Reservation<'_> {
         let began = Instant::now();
         let mut reply = within(self.limit, self.connection.send(command)).await;
         if reply.as_ref().is_err_and(|error| error.code().is_none()) {
-            // Its other connections are probably dead too.
+            // This connection broke or timed out, so the coordinator's idle connections are
+            // probably dead too.
             coordinator.pool.close_idle();
         } else if !reply.as_ref().is_err_and(is_full) {
             coordinator.replies.fetch_add(1, Ordering::Relaxed);

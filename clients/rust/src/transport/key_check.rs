@@ -1,5 +1,5 @@
-//! Warns when a lock has the name of the application's data. The server takes that key for another
-//! library's lock, so the wait would look like a hang.
+//! Warns when a lock has the same name as a key of the application's data. The server treats such a
+//! key as another library's lock, so the wait would look like a hang.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -20,21 +20,23 @@ const MAX_KEYS_PER_PERIOD: usize = 100;
 #[derive(Default)]
 pub(crate) struct KeyChecker {
     state: Mutex<State>,
-    /// Held during each request.
+    /// Locked during each check, so that only one check's request is in flight at a time.
     turn: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
 struct State {
-    /// The keys checked in this period, and all keys with a warning.
+    /// Whether a warning was logged, for each key that was checked in this period. Keys with a
+    /// warning are kept in later periods too.
     has_warned: HashMap<String, bool>,
     period_end: Option<Instant>,
-    /// The server does not permit `LOCK.INFO`.
+    /// Whether the server has refused `LOCK.INFO`, after which no more checks are sent.
     is_disabled: bool,
 }
 
 impl State {
-    /// Returns whether the bounds allow a check of the key, and counts that check.
+    /// Returns whether the key may be checked now, and if so records it. Each key is checked once
+    /// per period, up to `MAX_KEYS_PER_PERIOD` keys.
     fn admit(&mut self, key: &str, now: Instant) -> bool {
         if self.period_end.is_none_or(|end| end <= now) {
             self.has_warned.retain(|_, has_warned| *has_warned);
@@ -49,7 +51,7 @@ impl State {
 }
 
 impl KeyChecker {
-    /// Checks the key in a new task, if the bounds allow that.
+    /// Checks the key in a new task, unless the rate limit forbids it.
     pub(crate) fn start(
         self: &Arc<Self>,
         transport: &Arc<Transport>,
@@ -59,7 +61,8 @@ impl KeyChecker {
         is_admitted.then(|| tokio::spawn(self.clone().check(transport.clone(), key.to_owned())))
     }
 
-    /// This is only a diagnosis, so it ignores failures.
+    /// Inspects the key and warns if it holds data. Failures are ignored, since the check is only a
+    /// diagnostic aid.
     async fn check(self: Arc<Self>, transport: Arc<Transport>, key: String) {
         let _turn = self.turn.lock().await;
         if locked(&self.state).is_disabled {
@@ -76,7 +79,8 @@ impl KeyChecker {
     }
 
     fn warn(&self, key: &str) {
-        // Checks of two periods can overlap.
+        // Checks of the same key from two periods can overlap, so make sure that only one of them
+        // logs.
         let is_repeat = locked(&self.state).has_warned.insert(key.to_owned(), true) == Some(true);
         if !is_repeat {
             log::warn!(

@@ -1,5 +1,5 @@
-//! The callers of this process that wait for one key. `BLOCK` takes a connection, so only the
-//! first of them asks.
+//! Queues the callers in this process that wait for the same key over a quorum. A request with
+//! `BLOCK` occupies a connection, so only the first caller in each queue sends one.
 
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
@@ -8,18 +8,19 @@ use std::sync::{Arc, Mutex};
 use crate::adapter::Connection;
 use crate::runtime::locked;
 
-/// A connection for `BLOCK` with no request on it, and the index of its coordinator.
+/// An unused connection for `BLOCK` requests, with the index of the coordinator that it leads to.
 pub(crate) type Idle = Option<(usize, Box<dyn Connection>)>;
 
 #[derive(Default)]
 pub(crate) struct LocalQueue {
-    /// Held by the first caller. Tokio's mutex serves the others in order of arrival.
+    /// Locked by the caller at the head of the queue. Tokio's mutex is fair, so the other callers
+    /// get it in order of arrival.
     pub(crate) head: tokio::sync::Mutex<Idle>,
-    /// Whether a coordinator has refused the lock, and none has failed since.
+    /// Whether a coordinator has said that the lock is taken, and no request has failed since.
     pub(crate) is_contended: AtomicBool,
 }
 
-/// The queues that are not empty, with their lengths.
+/// The queue of each key that has waiters, with the number of those waiters.
 #[derive(Default)]
 pub(crate) struct LocalQueues(Mutex<HashMap<String, (Arc<LocalQueue>, usize)>>);
 

@@ -1,4 +1,5 @@
-//! Bounds, retries, connections and the subscriber.
+//! Sends requests with limits and retries, manages connections, and delivers notifications and
+//! events.
 
 mod backlog;
 mod backoff;

@@ -1,4 +1,5 @@
-//! An outage of a server or quorum is logged once, however many wait, and its cause is looked for.
+//! Tracks the outages of a server or quorum. Each outage is logged once, however many callers wait,
+//! and its cause is diagnosed with a new connection.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -23,7 +24,7 @@ struct State {
     recovered: Option<Instant>,
     is_reported: bool,
     last_diagnosis: Option<Instant>,
-    /// Why a new connection failed, if no reply has come since.
+    /// Why the diagnostic connection failed. The next reply from the server clears this.
     diagnosis: Option<RedisError>,
 }
 
@@ -74,8 +75,8 @@ impl Outage {
         locked(&self.0).diagnosis.clone()
     }
 
-    /// Returns true once in a lookup interval at most, and only if a request that was sent at
-    /// `began` has had no reply since, nor has any other.
+    /// Returns whether to open a diagnostic connection. That is done only if the server has not
+    /// replied to any request since `began`, and at most once per `LOOKUP_INTERVAL`.
     pub(super) fn needs_diagnosis(&self, began: Instant) -> bool {
         let mut state = locked(&self.0);
         let is_due = state.last_reply < Some(began)
@@ -88,8 +89,9 @@ impl Outage {
         is_due
     }
 
-    /// Opens a connection to see why that fails. Cluster connections and connection managers of
-    /// redis-rs reconnect for longer than a caller waits, and say nothing meanwhile.
+    /// Opens a new connection and records why that fails. The cluster connections and connection
+    /// managers of redis-rs keep reconnecting for longer than a caller waits, and report no error
+    /// meanwhile.
     pub(super) async fn diagnose(&self, dialer: &dyn Dialer) {
         let began = Instant::now();
         let record = |diagnosis| {
@@ -107,7 +109,8 @@ impl Outage {
         });
     }
 
-    /// Logs why an attempt has failed, unless another has had a reply since it began.
+    /// Logs the cause of an outage once. Nothing is logged if the server has replied to another
+    /// request since the failed one `began`.
     pub(crate) fn report(&self, began: Instant, cause: &RedisError) {
         let mut state = locked(&self.0);
         if !state.is_reported && state.last_reply < Some(began) {

@@ -1,5 +1,5 @@
-//! The connections to one coordinator. Each quorum command blocks its connection, so each has one
-//! request at a time. They are opened on demand, and closed when idle.
+//! The pool of connections to one coordinator. A quorum command blocks its connection, so each
+//! connection carries one request at a time. Connections are opened on demand and closed when idle.
 
 use std::collections::VecDeque;
 use std::io;
@@ -19,13 +19,14 @@ use crate::runtime::{locked, within};
 pub(super) struct Pool {
     pub(super) dialer: Box<dyn Dialer>,
     idle: Mutex<Idle>,
-    /// From when a connection is asked for until one is open.
+    /// Whether a connection is being opened. It stays true if connecting times out.
     is_connecting: AtomicBool,
 }
 
 #[derive(Default)]
 struct Idle {
-    /// With the time at which each is closed, the earliest first.
+    /// The idle connections, each with the time at which it will be closed, in the order of those
+    /// times.
     connections: VecDeque<(Instant, Box<dyn Connection>)>,
     closer: Option<JoinHandle<()>>,
 }
@@ -44,13 +45,15 @@ impl Pool {
         self.dialer.unfinished_handshake().filter(|_| is_connecting)
     }
 
-    /// Connects in a task, so that a slow handshake can serve a later attempt. The task has the
-    /// ticket meanwhile, or a silent coordinator would collect connections beyond the bound.
+    /// Returns an idle connection or opens a new one. Connecting runs in its own task, so a slow
+    /// handshake can still serve a later request. That task holds the ticket, because connections
+    /// to a silent coordinator would otherwise pile up beyond the limit.
     pub(super) async fn take(
         self: &Arc<Self>,
         ticket: Ticket,
     ) -> RedisResult<(Box<dyn Connection>, Ticket)> {
-        // The one that was used last, so that the others can become idle.
+        // Take the most recently used connection, so that surplus connections stay idle and get
+        // closed.
         if let Some((_, connection)) = locked(&self.idle).connections.pop_back() {
             return Ok((connection, ticket));
         }
@@ -75,7 +78,8 @@ impl Pool {
         let mut idle = locked(&self.idle);
         let end = Instant::now() + CONNECTION_IDLE_TIME;
         idle.connections.push_back((end, connection));
-        // The task also ends with its runtime, which the pool may outlive.
+        // Restart the task if it has finished. That also happens when its runtime shuts down, and
+        // the pool may outlive that runtime.
         if idle.closer.as_ref().is_none_or(JoinHandle::is_finished) {
             idle.closer = Some(tokio::spawn(Self::close_when_idle(Arc::downgrade(self))));
         }
@@ -91,7 +95,8 @@ impl Pool {
         }
     }
 
-    /// Returns when the next one is due.
+    /// Closes the connections that have been idle for too long, and returns when the next one
+    /// expires.
     fn close_expired(&self) -> Option<Instant> {
         let (mut idle, now) = (locked(&self.idle), Instant::now());
         idle.connections.retain(|(end, _)| now < *end);

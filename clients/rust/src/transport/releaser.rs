@@ -1,5 +1,6 @@
-//! Repeats the releases of abandoned attempts. A coordinator that returns from a partition may
-//! grant such an attempt before it notices the closed connection, so no reply to a release is final.
+//! Repeats the releases of abandoned attempts over a quorum. After a network partition, a
+//! coordinator may grant such an attempt before it notices that the connection is closed. One
+//! successful release is therefore not enough.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -14,7 +15,8 @@ use super::room::Lane;
 use super::route::Route;
 use crate::runtime::locked;
 
-/// TCP's retransmissions can deliver a request long after a partition ends.
+/// How long releases are repeated. TCP retransmissions can deliver a request long after a partition
+/// has ended.
 pub(super) const REPEAT_FOR: Duration = Duration::from_secs(120);
 pub(super) const MAX_ENTRIES: usize = 1024;
 const IN_FLIGHT: usize = 8;
@@ -49,7 +51,8 @@ pub(super) struct Entry {
 }
 
 impl Releaser {
-    /// The owner must be unique to one attempt, or a release could end a later hold.
+    /// Adds an attempt whose release is to be repeated. `owner` must be unique to that attempt, or
+    /// a repeated release could end a later hold.
     pub(crate) fn add(self: Arc<Self>, route: Route, key: String, owner: String) {
         let mut state = locked(&self.0);
         if state.is_stopped {
@@ -60,7 +63,8 @@ impl Releaser {
         }
         let end = Instant::now() + REPEAT_FOR;
         state.entries.push_back(Entry { key, owner, end });
-        // The task also ends with its runtime, which the session may outlive.
+        // Restart the task if it has finished. That also happens when its runtime shuts down, and
+        // the session may outlive that runtime.
         if state.task.as_ref().is_none_or(JoinHandle::is_finished) {
             state.task = Some(tokio::spawn(self.clone().run(route)));
         }
@@ -74,14 +78,15 @@ impl Releaser {
         while let Some(pause) = self.next_pause() {
             sleep(pause).await;
             let entries = locked(&self.0).entries.clone();
-            // Failures are ignored, since the next round is the retry.
+            // Failures are ignored, because the next round repeats every release anyway.
             stream::iter(entries)
                 .for_each_concurrent(IN_FLIGHT, |entry| entry.release(&route).map(drop))
                 .await;
         }
     }
 
-    /// Drops expired entries. Returns `None`, and unregisters the task, if no entry is left.
+    /// Drops expired entries and returns the pause before the next round. If no entry is left, it
+    /// unregisters the task and returns `None`.
     fn next_pause(&self) -> Option<Duration> {
         let (mut state, now) = (locked(&self.0), Instant::now());
         state.entries.retain(|entry| now < entry.end);
@@ -95,7 +100,7 @@ impl Releaser {
 }
 
 impl Entry {
-    /// Makes one attempt, unless the entry has expired.
+    /// Sends the release once, unless the entry has expired.
     pub(super) async fn release(self, route: &Route) -> RedisResult<()> {
         if Instant::now() < self.end {
             let slot = route.admit(&self.key, Lane::Release, REPEAT_FOR).await?;

@@ -1,4 +1,5 @@
-//! Which request gets the next free connection to a coordinator.
+//! Limits the connections in use to one coordinator, and decides which request gets the next free
+//! one.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -8,7 +9,7 @@ use tokio::sync::oneshot;
 use crate::protocol::{QUORUM_CONNECTIONS, RESERVED_CONNECTIONS};
 use crate::runtime::locked;
 
-/// The kinds of request, the most urgent first.
+/// The kinds of request, in order of descending priority.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
     Renewal,
@@ -25,7 +26,7 @@ impl Lane {
         Self::Acquisition,
     ];
 
-    /// A request waits while so many connections are in use.
+    /// A request of this kind must wait while this many connections are in use.
     fn bound(self) -> usize {
         match self {
             Self::Renewal | Self::Release => QUORUM_CONNECTIONS,
@@ -47,7 +48,7 @@ struct State {
 pub(super) struct Ticket(Arc<Room>);
 
 impl Room {
-    /// Each lane is served in order of arrival.
+    /// Waits for a ticket. Requests of the same lane get their tickets in order of arrival.
     pub(super) async fn enter(self: &Arc<Self>, lane: Lane) -> Ticket {
         let (sender, ticket) = oneshot::channel();
         locked(&self.0).waiting[lane as usize].push_back(sender);
@@ -57,7 +58,8 @@ impl Room {
 
     fn admit(self: &Arc<Self>) {
         while let Some(request) = self.next() {
-            // Outside the mutex, since a request that has just left drops its ticket here.
+            // Send without holding the mutex. If the request has just been cancelled, the ticket is
+            // dropped here, and its destructor locks the mutex.
             let _ = request.send(Ticket(self.clone()));
         }
     }

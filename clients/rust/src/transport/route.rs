@@ -1,4 +1,4 @@
-//! Hides from a held lock whether it is on a server or on a quorum.
+//! Offers one interface for the requests of a held lock, whether it is on a server or on a quorum.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::protocol::{
 };
 use crate::runtime::timeout_while_running;
 
-/// For how long calls retry that have neither a wait nor a lease to limit them.
+/// How long a call is retried if neither a wait nor a lease limits its time.
 pub(crate) const CALL_TIMEOUT: Duration = ATTEMPT_TIMEOUT.saturating_add(GRACE);
 
 #[derive(Clone)]
@@ -27,7 +27,8 @@ pub(crate) enum Route {
     Quorum(Arc<Coordinators>),
 }
 
-/// Room for one attempt. A quorum's futures are boxed, to keep those for a server small.
+/// Permission to send one request. The quorum's futures are boxed so that they do not enlarge the
+/// futures of requests to a single server.
 pub(crate) enum Slot<'a> {
     Server(&'a Arc<Transport>, Permit),
     Quorum(Reservation<'a>),
@@ -42,13 +43,13 @@ impl Slot<'_> {
     }
 }
 
-/// The reply that ended a series of attempts.
+/// The final reply to a request that may have been retried.
 pub(crate) struct Retried {
     pub(crate) reply: Value,
     pub(crate) sent: Instant,
     /// Whether an earlier attempt may have taken effect, or still may.
     pub(crate) is_repeat: bool,
-    /// Whether an earlier attempt failed, even before it was sent.
+    /// Whether an earlier attempt failed, including one that failed before it was sent.
     pub(crate) had_failure: bool,
 }
 
@@ -57,7 +58,7 @@ impl Route {
         matches!(self, Self::Quorum(_))
     }
 
-    /// Whether a retry may succeed, there or on the next coordinator.
+    /// Whether a retry may succeed, either on the same server or on the next coordinator.
     pub(crate) fn may_retry(&self, error: &RedisError) -> bool {
         match self {
             Self::Server(..) => is_transient(error),
@@ -65,8 +66,8 @@ impl Route {
         }
     }
 
-    /// The error of a call whose time is over. `last` is the last failure of its attempts that says
-    /// more than a timeout.
+    /// Chooses the most informative error for a call that has run out of time. `last` is the call's
+    /// latest failure other than a timeout.
     pub(crate) fn explain(&self, key: &str, last: Option<RedisError>) -> RedisError {
         let connecting = match self {
             Self::Server(transport, _) => transport
@@ -97,8 +98,9 @@ impl Route {
         }
     }
 
-    /// Waits for room. A coordinator gets a part of the time that is `available`, to leave some
-    /// for the next one.
+    /// Waits until a request may be sent. A coordinator gets a quarter of the `available` time to
+    /// answer, which leaves time to try the next one. For a renewal, `available` is the lease's
+    /// `ttl`.
     pub(crate) async fn admit(
         &self,
         key: &str,
@@ -137,7 +139,7 @@ impl Route {
         })
     }
 
-    /// Repeats a request after transient errors, for `limit` at most.
+    /// Sends a request, and retries transient errors until `limit` is over.
     pub(crate) async fn retry(
         &self,
         key: &str,
@@ -151,8 +153,8 @@ impl Route {
         outcome.unwrap_or_else(|| Err(self.explain(key, cause)))
     }
 
-    /// Repeats a request after transient errors, for as long as the caller waits. `note` gets
-    /// those that say more than a timeout.
+    /// Sends a request, and retries transient errors until the future is dropped. `note` is called
+    /// with each of those errors that is not a timeout.
     pub(crate) async fn repeat(
         &self,
         key: &str,
@@ -189,7 +191,7 @@ impl Route {
         }
     }
 
-    /// Repeats a release or a withdrawal for as long as the caller waits.
+    /// Sends a release or a withdrawal from the queue, and retries until the future is dropped.
     pub(crate) async fn give_up(&self, key: &str, command: &Cmd) -> RedisResult<Value> {
         let attempts = self.repeat(key, Lane::Release, MAX_TIME, || command.clone(), drop);
         Ok(attempts.await?.reply)
@@ -201,7 +203,7 @@ impl Route {
         command
     }
 
-    /// Returns the validity of a renewal, or `None` if the lock is lost.
+    /// Returns for how long a renewal's reply confirms the lease, or `None` if the lock is lost.
     pub(crate) fn decode_renewal(
         &self,
         reply: Value,

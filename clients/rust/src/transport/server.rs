@@ -1,5 +1,6 @@
-//! Sends attempts: bounds, priority, the attempt timeout, and finding the primary. The multiplexed
-//! connection pipelines them.
+//! Sends single requests to a server or cluster. It limits the requests in flight, applies the
+//! attempt timeout, and finds the new primary after a failure. The multiplexed connection pipelines
+//! the requests.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -24,10 +25,12 @@ use crate::protocol::{
 };
 use crate::runtime::{locked, timeout_while_running, within};
 
-/// Half of the grace, so that a caller who does not wait still learns the cause.
+/// After this long without a reply, the package starts to diagnose the cause. It is half of
+/// `GRACE`, so that the diagnosis is ready even for a call that does not wait.
 const SLOW_REPLY: Duration = Duration::from_millis(500);
 
-/// Each kind of request has its own share of a server's bound, and never waits for another kind.
+/// The most requests of one kind that may be in flight to a server. Each kind has its own limit, so
+/// it never waits behind another kind.
 fn capacity(lane: Lane) -> usize {
     match lane {
         Lane::Renewal => MAX_IN_FLIGHT,
@@ -37,7 +40,7 @@ fn capacity(lane: Lane) -> usize {
     }
 }
 
-/// Room for one request in flight.
+/// Permission to have one request in flight.
 pub(crate) struct Permit {
     server: usize,
     _room: OwnedSemaphorePermit,
@@ -45,16 +48,18 @@ pub(crate) struct Permit {
 
 #[derive(Default)]
 struct Lookups {
-    /// How many have succeeded. An attempt from before the last one says nothing about the primary.
+    /// The number of successful lookups of the primary. A request that was sent before the latest
+    /// lookup says nothing about the current primary.
     generation: u64,
     task: Option<JoinHandle<()>>,
     last_start: Option<Instant>,
-    /// Why the last one failed, if no reply has come since.
+    /// Why the last lookup failed. The next reply from the server clears this.
     error: Option<RedisError>,
-    /// Whether a primary has replied since the last one began.
+    /// Whether the primary has replied to a request since the last lookup began.
     has_reply: bool,
     moves_subscriber: bool,
-    /// Where the task of the connection probably runs.
+    /// The runtime that probably drives the connection: the one that created this transport, or
+    /// that made the last successful lookup.
     runtime: Option<Handle>,
 }
 
@@ -85,7 +90,7 @@ impl Transport {
         }
     }
 
-    /// Waits for room, in order of arrival.
+    /// Waits until a request of this lane may be sent. Requests are admitted in order of arrival.
     pub(crate) async fn admit(&self, key: &str, lane: Lane) -> Permit {
         let server = self.adapter.server_of(key);
         let room = locked(&self.lanes)
@@ -98,7 +103,7 @@ impl Transport {
         }
     }
 
-    /// Makes one attempt.
+    /// Sends a request once, and waits for up to the attempt timeout for its reply.
     pub(crate) async fn send(
         self: &Arc<Self>,
         permit: Permit,
@@ -121,7 +126,8 @@ impl Transport {
             self.look_into_silence(server, command, began);
         }
         if reply.as_ref().is_err_and(RedisError::is_timeout) {
-            // The connection's own timeout may be shorter, and the request is still in flight.
+            // The connection's own timeout may have fired early, while the request is still in
+            // flight. So keep the permit until the attempt timeout is over.
             tokio::spawn(async move {
                 sleep_until(began + ATTEMPT_TIMEOUT).await;
                 drop(permit);
@@ -144,7 +150,8 @@ impl Transport {
             Err(error) if needs_lookup(&error) => {
                 let is_broken = error.is_unrecoverable_error();
                 self.start_lookup(&mut lookups, is_broken);
-                // "Broken pipe" says less than why there is no new connection.
+                // For a broken connection, prefer the error of the failed reconnection, which is
+                // more useful than "broken pipe".
                 Err(lookups.error.clone().filter(|_| is_broken).unwrap_or(error))
             }
             _ => {
@@ -159,8 +166,8 @@ impl Transport {
     }
 
     fn look_into_silence(self: &Arc<Self>, server: usize, command: &Cmd, began: Instant) {
-        // The connection may belong to another runtime, on which a task computes. An empty
-        // task makes an idle worker poll its sockets.
+        // The connection may run on another runtime whose polling worker is blocked. Spawning an
+        // empty task there makes an idle worker poll the sockets.
         let runtime = locked(&self.lookups).runtime.clone();
         if let Some(runtime) = runtime {
             runtime.spawn(async {});
@@ -183,7 +190,7 @@ impl Transport {
         locked(&self.outages).entry(server).or_default().clone()
     }
 
-    /// Why there is no connection, if that is known and more than a timeout.
+    /// Why the last attempt to reconnect failed, unless it merely timed out.
     pub(crate) fn cause(&self) -> Option<RedisError> {
         locked(&self.lookups)
             .error
@@ -191,16 +198,19 @@ impl Transport {
             .filter(|error| !error.is_timeout())
     }
 
-    /// Looks up the primary in a task, so that a caller who leaves does not interrupt it.
+    /// Looks up the primary in a separate task, so that cancelling the caller does not interrupt
+    /// the lookup.
     fn start_lookup(self: &Arc<Self>, lookups: &mut Lookups, is_broken: bool) {
         if let (Some(task), Some(start)) = (&lookups.task, lookups.last_start) {
-            // A task that is overdue is on a runtime that does not run.
+            // Let a running lookup finish. If it has outlasted its own timeout, its runtime must be
+            // blocked or idle, so replace it.
             if !task.is_finished() && start.elapsed() <= CONNECT_TIMEOUT + SLOW_REPLY {
                 return;
             }
             task.abort();
         }
-        // A connection that worked and was closed is replaced at once: short leases cannot wait.
+        // Lookups are rate-limited. But if a working connection has just been closed, reconnect at
+        // once, because a short lease could expire during the pause.
         let start = match lookups.last_start {
             Some(last) if !(is_broken && lookups.has_reply) => {
                 Instant::now().max(last + LOOKUP_INTERVAL)

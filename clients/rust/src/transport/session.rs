@@ -1,4 +1,4 @@
-//! What all locks of one connection share.
+//! The state that all locks of one `Locks` and its clones share.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -29,7 +29,8 @@ pub(crate) struct Session {
     /// Used only over a quorum.
     pub(crate) stranded: Arc<StrandedVotes>,
     pub(crate) has_logged_quiet: AtomicBool,
-    /// Each acquisition and each clean-up has a receiver, so that closing can wait for them.
+    /// Whether `close` was called. Each acquisition and each background clean-up holds a receiver,
+    /// so `close` can wait for them by waiting until no receiver is left.
     pub(crate) is_closed: watch::Sender<bool>,
 }
 
@@ -56,8 +57,8 @@ impl Session {
         })
     }
 
-    /// Finishes in the background what a dropped future or guard leaves behind. Either may be
-    /// dropped outside of its runtime.
+    /// Runs the clean-up for a dropped future or guard in the background, for up to `limit`. The
+    /// runtime is passed in because the drop may happen outside of any runtime.
     pub(crate) fn clean_up(
         &self,
         runtime: &Handle,

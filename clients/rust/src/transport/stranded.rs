@@ -1,6 +1,6 @@
-//! Releases the attempts that ended in `NOQUORUM`. Their coordinator may have lost the nodes after
-//! they voted, and then cannot undo the votes. In an outage every attempt ends like that, so only
-//! one release is in flight, and a failure causes a pause.
+//! Releases the attempts that failed with `NOQUORUM`. Their coordinator may have lost contact with
+//! the nodes after they voted, and then cannot undo the votes. During an outage every attempt fails
+//! like this, so only one release is in flight at a time, with a pause after each failure.
 
 use std::sync::{Arc, Mutex};
 
@@ -16,7 +16,8 @@ use crate::runtime::locked;
 pub(crate) struct StrandedVotes(Mutex<State>);
 
 impl StrandedVotes {
-    /// A full list takes no more, since the first attempts of an outage have the votes.
+    /// Adds an attempt to be released. If the list is full, the new attempt is left out, because
+    /// the earliest attempts of an outage are the ones that got votes.
     pub(crate) fn add(self: &Arc<Self>, route: &Route, holder: &Holder) {
         let mut state = locked(&self.0);
         if state.is_stopped {
@@ -29,7 +30,8 @@ impl StrandedVotes {
                 end: Instant::now() + holder.settings.ttl.min(REPEAT_FOR),
             });
         }
-        // The task also ends with its runtime, which the session may outlive.
+        // Restart the task if it has finished. That also happens when its runtime shuts down, and
+        // the session may outlive that runtime.
         if state.task.as_ref().is_none_or(JoinHandle::is_finished) {
             state.task = Some(tokio::spawn(self.clone().run(route.clone())));
         }
@@ -50,7 +52,8 @@ impl StrandedVotes {
         }
     }
 
-    /// Returns `None`, and unregisters the task, if no entry is left.
+    /// Returns the next entry to release. If none is left, it unregisters the task and returns
+    /// `None`.
     fn first(&self) -> Option<Entry> {
         let mut state = locked(&self.0);
         if state.entries.is_empty() {
@@ -59,7 +62,8 @@ impl StrandedVotes {
         state.entries.front().cloned()
     }
 
-    /// Removes the first entry. A failure may be due to the key, so that entry goes last.
+    /// Removes the first entry, or moves it to the back if its release failed. The failure may be
+    /// specific to its key, and must not hold up the other entries.
     fn advance(&self, has_failed: bool) {
         let entries = &mut locked(&self.0).entries;
         let sent = entries.pop_front();

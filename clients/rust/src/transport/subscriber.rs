@@ -1,4 +1,5 @@
-//! Hands the notifications of one channel to the acquisitions that they name.
+//! Subscribes to the session's channel, and passes each notification to the acquisition whose
+//! request id it names.
 
 use std::collections::HashMap;
 use std::fmt::Display;
@@ -21,11 +22,11 @@ use crate::protocol::{
 };
 use crate::runtime::{locked, within};
 
-/// Where an acquisition gets the notifications for one id.
+/// Receives the notifications for one request id on behalf of an acquisition.
 #[derive(Default)]
 pub(crate) struct Listener {
     pub(crate) wake_up: Notify,
-    /// The grant in the last message.
+    /// The grant in the latest notification, if it had one.
     pub(crate) notice: Mutex<Option<Notice>>,
 }
 
@@ -41,13 +42,14 @@ struct State {
     waiters: usize,
     last_wait: Option<Instant>,
     task: Option<JoinHandle<()>>,
-    /// From a failure to subscribe until the next success.
+    /// Whether waiters must poll, because subscribing has failed and has not succeeded since.
     is_polling: bool,
     refused_until: Option<Instant>,
 }
 
 impl State {
-    /// The task also ends with its runtime, which `Locks` may outlive.
+    /// Whether the subscription's task is alive. It may have ended with its runtime, which a
+    /// `Locks` can outlive.
     fn is_running(&self) -> bool {
         self.task.as_ref().is_some_and(|task| !task.is_finished())
     }
@@ -58,7 +60,8 @@ impl State {
         }
     }
 
-    /// Returns whether that is a change. The waiters then have to name the other channel.
+    /// Turns polling on or off, and returns whether that is a change. A change wakes all waiters,
+    /// because they must repeat their requests with the other channel name.
     fn set_polling(&mut self, is_polling: bool) -> bool {
         let is_change = mem::replace(&mut self.is_polling, is_polling) != is_polling;
         if is_change {
@@ -74,7 +77,7 @@ impl State {
     }
 }
 
-/// Keeps the subscription until it is dropped.
+/// Counts as one waiter until it is dropped. The subscription stays open while there are waiters.
 pub(crate) struct Waiter<'a>(&'a Subscriber);
 
 impl Drop for Waiter<'_> {
@@ -98,8 +101,9 @@ impl Subscriber {
         locked(&self.state).is_polling
     }
 
-    /// The channel for `NOTIFY`. A waiter that polls would not hear that its place was cut short,
-    /// so it does not opt in.
+    /// The channel for `NOTIFY`. While waiters poll, it lacks `GRANT_SUFFIX`. That suffix lets the
+    /// server shorten a waiter's time in the queue, and a waiter without a subscription would not
+    /// hear of that.
     pub(crate) fn channel(&self) -> &str {
         if self.is_polling() {
             self.channel.trim_end_matches(GRANT_SUFFIX)
@@ -108,7 +112,8 @@ impl Subscriber {
         }
     }
 
-    /// Must precede the request, because a notification can overtake the reply.
+    /// Registers a listener for a request id. Call this before sending the request, because the
+    /// notification can arrive before the reply.
     pub(crate) fn listen(&self, id: &str, listener: &Arc<Listener>) {
         locked(&self.state)
             .listeners
@@ -123,7 +128,7 @@ impl Subscriber {
         locked(&self.state).is_running()
     }
 
-    /// Subscribes in the background, unless that is done.
+    /// Registers a waiter, and starts the subscription's task unless it is running.
     pub(crate) fn add_waiter(self: &Arc<Self>) -> Waiter<'_> {
         let mut state = locked(&self.state);
         state.waiters += 1;
@@ -160,7 +165,7 @@ impl Subscriber {
         }
     }
 
-    /// Subscribes, and again after each failure while somebody waits.
+    /// Subscribes, and resubscribes after each failure for as long as there are waiters.
     async fn stay_subscribed(&self) {
         let mut backoff = Backoff::default();
         loop {
@@ -193,12 +198,14 @@ impl Subscriber {
 
     async fn subscribe(&self) -> RedisResult<Subscription> {
         let subscription = self.transport.adapter.subscribe(&self.channel).await?;
-        // Earlier notifications may be lost.
+        // Make all waiters repeat their requests, because notifications that were published before
+        // this subscription are lost.
         locked(&self.state).wake_all();
         Ok(subscription)
     }
 
-    /// Returns when the connection is broken or silent.
+    /// Passes notifications to their listeners until the connection breaks or stops answering
+    /// pings.
     async fn receive(&self, subscription: Subscription) {
         let Subscription { messages, mut ping } = subscription;
         let checks = async {
@@ -222,8 +229,9 @@ impl Subscriber {
         }
     }
 
-    /// Early versions of redis-rs 1 drop an error reply to `SUBSCRIBE`. In RESP2, where `HELLO`
-    /// returns an array, only a connection without a subscription gets a plain `PONG`.
+    /// Detects whether the server refused `SUBSCRIBE`, since early versions of redis-rs 1 discard
+    /// that error. With RESP2, a plain `PONG` means that the connection is not subscribed. An array
+    /// in reply to `HELLO` confirms that RESP2 is in use.
     async fn was_refused(&self, ping: &mut Ping) -> RedisResult<bool> {
         Ok(matches!(ping().await?, Value::SimpleString(_))
             && matches!(
@@ -246,7 +254,8 @@ impl Subscriber {
     }
 }
 
-/// Returns when a `PING` gets no reply. An error reply is a sign of life too.
+/// Pings the server regularly, and returns when a `PING` gets no reply. An error reply counts as a
+/// reply, since it shows that the connection works.
 async fn silence(mut ping: Ping) {
     loop {
         sleep(ATTEMPT_TIMEOUT).await;

@@ -1,4 +1,4 @@
-//! The longest lease that the server allows, as its refusals tell.
+//! Learns the longest lease that the server allows from the server's refusals.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -9,12 +9,14 @@ use tokio::time::Instant;
 use crate::protocol::{Settings, TTL_LIMIT_MEMORY, allowed_ttl};
 use crate::runtime::locked;
 
-/// Remembered so that a free lock takes one request, and forgotten in case the limit was raised.
+/// The server's limit, and when it was learned. Remembering it lets a free lock be acquired with
+/// one request. It is forgotten after `TTL_LIMIT_MEMORY`, in case the operator has raised it.
 #[derive(Default)]
 pub(crate) struct TtlLimit(Mutex<Option<(Duration, Instant)>>);
 
 impl TtlLimit {
-    /// The `ttl` for a first request.
+    /// The `ttl` for an acquisition's first request. A default `ttl` is lowered to the remembered
+    /// limit.
     pub(crate) fn first_ttl(&self, settings: Settings) -> Duration {
         match *locked(&self.0) {
             Some((limit, learned))
@@ -26,8 +28,8 @@ impl TtlLimit {
         }
     }
 
-    /// Shortens a `ttl` that follows the limit, if `error` refused it as too long. Returns whether
-    /// to ask again.
+    /// Lowers `settings.ttl` to the server's limit if `error` refused it as too long and the
+    /// application did not set it. Returns whether the request should be sent again.
     pub(crate) fn follow(&self, error: &RedisError, settings: &mut Settings) -> bool {
         match allowed_ttl(error, *settings) {
             Some(limit)

@@ -1,4 +1,5 @@
-//! One caller of the scenario of random schedules.
+//! Implements the request `churn`, in which one caller performs random lock operations for a given
+//! time.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,5 @@
-//! The driver of this package for the conformance suite, which describes the requests and the
-//! answers.
+//! The program through which the conformance suite drives this package.
+//! `clients/conformance/README.md` describes its requests and answers.
 
 mod churn;
 mod events;
@@ -35,21 +35,23 @@ type Outcome = Result<Value, LockError>;
 struct Application {
     locks: Locks,
     client: Client,
-    /// Has the locks if the kind is `memory`.
+    /// The server behind `locks` if the driver connected with the kind `memory`.
     memory: MemoryServer,
-    /// For the application's own commands.
+    /// A separate connection for the commands that the application itself sends.
     connection: OnceCell<MultiplexedConnection>,
-    /// By the id of their request.
+    /// The result of each `inspect`, by the id of that request.
     inspections: Mutex<HashMap<u64, LockInfo>>,
     listeners: events::Listeners,
 }
 
-/// A request about a lock. One that makes a new guard brings the later requests for that.
+/// A request about a held lock. If the request creates another guard, the second field delivers the
+/// later requests for that guard.
 struct Order(Value, Option<Orders>);
 
 type Orders = UnboundedReceiver<Order>;
 
-/// One thread, so that a request can block the whole runtime. Random schedules need several.
+/// Uses a single-threaded runtime, so that a request can block all of it. Scenarios with a random
+/// seed get several workers instead, to provoke races.
 fn main() -> Result<(), Box<dyn Error>> {
     let mut first = String::new();
     std::io::stdin().read_line(&mut first)?;
@@ -66,7 +68,8 @@ async fn serve(first: String) -> Result<(), Box<dyn Error>> {
     log::set_max_level(log::LevelFilter::Warn);
     let mut lines = BufReader::new(first.as_bytes().chain(stdin())).lines();
     let mut application: Option<Arc<Application>> = None;
-    // Each acquisition has a task, which gets the later requests for its lock.
+    // Each acquisition runs in its own task. This map forwards later requests about its lock to
+    // that task.
     let mut tasks: HashMap<u64, UnboundedSender<Order>> = HashMap::new();
     while let Some(line) = lines.next_line().await? {
         let request: Value = serde_json::from_str(&line)?;
@@ -82,7 +85,7 @@ async fn serve(first: String) -> Result<(), Box<dyn Error>> {
             }
             "cancel" => {
                 answer(&request, Ok(json!({"ok": true})));
-                // A task that has ended needs no cancelling.
+                // Sending fails if the task has ended, and then there is nothing to cancel.
                 let _ = tasks[&number(&request, "acquire")].send(Order(request, None));
             }
             operation @ ("release" | "lost" | "held" | "release_many" | "extend" | "export"
@@ -213,7 +216,7 @@ fn keep(guard: LockGuard, orders: Orders) -> Value {
     json!({"token": token})
 }
 
-/// Does what is asked for while a lock is held, and afterwards.
+/// Answers the requests about one lock, both while it is held and after its release or export.
 async fn hold(guard: LockGuard, mut orders: Orders) {
     let Some(last) = lend(&guard, &mut orders).await else {
         return;
@@ -233,7 +236,8 @@ async fn hold(guard: LockGuard, mut orders: Orders) {
     }
 }
 
-/// Runs the requests that borrow the guard side by side, and returns the one that consumes it.
+/// Concurrently runs the requests that only borrow the guard. Returns the first request that must
+/// consume the guard.
 async fn lend(guard: &LockGuard, orders: &mut Orders) -> Option<Value> {
     let mut calls = FuturesUnordered::new();
     loop {
@@ -269,7 +273,8 @@ async fn call(guard: &LockGuard, request: &Value, later: Option<Orders>) -> Outc
             json!({"ok": true})
         }
         "reenter" => keep(guard.reenter()?, later.expect("its requests")),
-        // A refused export consumes a guard too, and the scenario still needs this one.
+        // Export a second guard, because even a refused export consumes its guard, and the scenario
+        // still needs the original.
         "export" => json!({"handle": guard.reenter()?.export().await?}),
         "guard" => {
             let mut command = cmd(text(request, "command"));
@@ -284,7 +289,8 @@ async fn call(guard: &LockGuard, request: &Value, later: Option<Orders>) -> Outc
     })
 }
 
-/// Answers for calls that would not compile, because the guard is consumed.
+/// Answers a request that arrives after the guard was consumed. Rust does not allow such a call, so
+/// the driver gives the answer itself.
 fn answer_without_guard(request: &Value, was_held: bool) {
     match text(request, "op") {
         "lost" | "cancel" => {}
@@ -354,7 +360,7 @@ async fn nest(locks: &Locks, request: &Value) -> Result<(), LockError> {
     outcome
 }
 
-/// Returns how many were held to the end.
+/// Releases all guards, and returns how many of their locks were held to the end.
 async fn release_all(guards: Vec<LockGuard>) -> usize {
     let mut held = 0;
     for guard in guards {
@@ -452,7 +458,8 @@ async fn connect(request: &Value) -> Option<Application> {
                     listeners: events::Listeners::default(),
                 });
             }
-            // redis-rs gives up after a second, which a busy machine can take.
+            // Retry after a timeout. redis-rs allows only one second for connecting, which a busy
+            // machine can exceed.
             Err(error) if error.downcast_ref().is_some_and(RedisError::is_timeout) => {}
             Err(error) => {
                 answer(
@@ -496,7 +503,7 @@ fn client(request: &Value, port: &Value) -> Result<Client, Box<dyn Error>> {
     })
 }
 
-/// Creates the client and its connection as an application would: with their default settings.
+/// Creates the client and its connection with their default settings, as an application would.
 async fn open(request: &Value, memory: &MemoryServer) -> Result<(Locks, Client), Box<dyn Error>> {
     if request["kind"] == "memory" {
         return Ok((memory.locks(), client(request, &request["port"])?));
@@ -523,7 +530,8 @@ async fn open(request: &Value, memory: &MemoryServer) -> Result<(Locks, Client),
         cluster = reading;
     }
     let locks = match (text(request, "kind"), text(request, "client")) {
-        // A cluster has no connection manager: the two names test its two constructors.
+        // A cluster has no connection manager, so the two client names select the two ways to
+        // create `Locks` for a cluster.
         ("cluster", "manager") => Locks::cluster(cluster.build()?, source).await?,
         ("cluster", _) => Locks::new(source, cluster.build()?.get_async_connection().await?),
         (_, "manager") => Locks::new(source, client.get_connection_manager().await?),

@@ -1,4 +1,4 @@
-//! The requests about several keys as one lock.
+//! Implements the requests that acquire and hold several keys as one lock.
 
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ fn lock(request: &Value) -> MultiLock {
     lock
 }
 
-/// Does what is asked for while the keys are held, and afterwards.
+/// Answers the requests about a `MultiLock`, both while it is held and after its release.
 async fn hold(guard: MultiLockGuard, mut orders: Orders) {
     let mut awaiting_loss = Vec::new();
     let release = loop {

@@ -1,4 +1,5 @@
-//! Makes the calls of a case through the public API, without waiting for them.
+//! Plays the application in a case of the lease table. It starts calls of the public API without
+//! waiting for their results.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -22,10 +23,10 @@ pub(super) struct Returned {
 pub(super) struct Application {
     locks: Locks,
     lock: Lock,
-    /// Takes the place of `lock`, and has its settings.
+    /// If the case has several keys, this is acquired instead of `lock`, with the same settings.
     several: Option<MultiLock>,
     guard: RefCell<Option<Rc<Guard>>>,
-    /// The acquisition, and then the wait for a loss.
+    /// The task that acquires the lock and then waits for its loss.
     task: RefCell<Option<JoinHandle<()>>>,
     pub(super) is_told: Cell<bool>,
     pub(super) results: RefCell<HashMap<String, Returned>>,

@@ -1,4 +1,5 @@
-//! The short first lease of `redis-lock run`, which the other packages and the table do not have.
+//! Tests the short first lease that `redis-lock run` uses. Only this package has that option, so
+//! the shared lease table does not cover it.
 
 use std::time::Duration;
 
@@ -25,7 +26,8 @@ fn start(lock: Lock) -> (Server, JoinHandle<Result<LockGuard, Error>>) {
     )
 }
 
-/// Expects a request within 100 ms, and replies after `delay_ms` more.
+/// Waits for 100 ms, checks that the next request matches `pattern`, and replies after another
+/// `delay_ms`.
 async fn serve(server: &Server, pattern: &str, delay_ms: u64, reply: Json) {
     sleep(Duration::from_millis(100)).await;
     let mut request = locked(&server.0).requests.pop_front().expect(pattern);
@@ -54,7 +56,8 @@ async fn after_a_lost_first_lease_the_wait_asks_for_the_whole() {
     serve(&server, wait, 0, json!([7, 100])).await;
     serve(&server, "LOCK.QRENEW k o:id2 30000 TOKEN 7", 0, json!(0)).await;
     serve(&server, "LOCK.QACQUIRE k o:id3 30000", 0, Json::Null).await;
-    // The call releases its own attempt before it believes nil.
+    // After an abandoned attempt, the call does not trust a nil reply. It releases that attempt and
+    // asks once more.
     serve(&server, "LOCK.QACQUIRE k o:id4 30000", 0, Json::Null).await;
     let wait = "LOCK.QACQUIRE k o:id5 30000 BLOCK 0";
     serve(&server, wait, 0, json!([9, 29000])).await;

@@ -1,4 +1,4 @@
-//! What a case holds: one key or several.
+//! A wrapper that lets a case treat a guard of one key and a guard of several keys alike.
 
 use futures_util::FutureExt;
 
@@ -20,7 +20,7 @@ impl Guard {
         }
     }
 
-    /// The answer of each way to ask.
+    /// Whether the lock is held according to `lost`, `is_held` and `expires_at`, in that order.
     pub(super) fn is_held(&self) -> [bool; 3] {
         let is_untold = self.lost().now_or_never().is_none();
         match self {

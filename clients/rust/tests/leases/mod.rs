@@ -1,5 +1,5 @@
-//! Runs the lease table of `clients/conformance` on tokio's paused clock. This is a unit test,
-//! because it takes the place of the adapter.
+//! Runs the lease table in `clients/conformance` on tokio's paused clock. It is compiled as a unit
+//! test because it replaces the adapter, which is private.
 
 mod application;
 mod backlog;
@@ -43,7 +43,8 @@ fn every_case_holds() {
     assert!(failed.is_empty(), "{failed:#?}");
 }
 
-/// The rest of the hold shrinks during each round trip, so there is always a shorter lease to try.
+/// The remaining minimum hold shrinks during each round trip, so there is always a shorter lease to
+/// try. Without a pause, the renewals would form a busy loop.
 #[test]
 fn a_renewal_pauses_while_the_hold_exceeds_a_limit_that_the_module_does_not_name() {
     let refusal = "ERR ttl is longer than lock.max-ttl allows";
@@ -138,7 +139,7 @@ struct Runner {
     application: Rc<Application>,
     server: Server,
     times: HashMap<String, Instant>,
-    /// With the names of their steps.
+    /// The requests that steps have expected so far, each with the name of its step.
     taken: Vec<(String, Request)>,
 }
 
@@ -172,7 +173,7 @@ impl Runner {
             "message" => locked(&self.server.0).publish(text(step, "text")),
             "unsubscribe" => locked(&self.server.0).subscriber = None,
             "pass" => sleep_until(at("ms", 0)).await,
-            // No timer runs before the next step, since this does not yield.
+            // Advance the clock without yielding, so that no timer fires before the next step.
             "jump" => {
                 advance(at("ms", 0) - now).now_or_never();
                 return;
@@ -211,7 +212,8 @@ impl Runner {
     async fn request(&mut self, step: &Json, from: Instant, min: Instant, max: Instant) {
         let request = poll_until(max, step, || locked(&self.server.0).requests.pop_front()).await;
         let (words, sent) = (&request.text, request.sent);
-        // Without a name to count from, a request may be as old as the step before.
+        // Unless the step gives `from` or `min`, the request may have been sent during an earlier
+        // step.
         let is_early = sent < min && (min > from || !step["from"].is_null());
         assert!(
             request.matches(step) && !is_early && sent <= max,
@@ -235,7 +237,8 @@ impl Runner {
     }
 
     fn check(&self, step: &Json, is_held: bool, is_told: Option<bool>) {
-        // First, because asking may be what tells.
+        // Read this flag first, because asking whether the lock is held can itself trigger the
+        // notice of a loss.
         let was_told = self.application.is_told.get();
         assert_eq!(self.application.is_held(), [is_held; 3], "held: {step}");
         assert_eq!(was_told, is_told.unwrap_or(was_told), "told: {step}");

@@ -1,4 +1,5 @@
-//! The bounds of the repeated releases, which take more attempts than a case of the table has.
+//! Tests the limits on repeated releases. Reaching them takes more attempts than a case of the
+//! lease table has.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -23,7 +24,8 @@ fn abandon(session: &Session, owners: Range<u32>) {
     }
 }
 
-/// Answers all pending releases after each millisecond, and returns their owners, batch by batch.
+/// Answers all pending releases once per millisecond. Returns the owners that were released in each
+/// millisecond.
 async fn serve(server: &Server, milliseconds: u32) -> Vec<Vec<u32>> {
     let mut batches = Vec::new();
     for _ in 0..milliseconds {

@@ -1,4 +1,4 @@
-//! An adapter that records requests, and answers as it is told.
+//! A fake server that records requests and answers them as the test case directs.
 
 use std::collections::VecDeque;
 use std::io;
@@ -28,7 +28,8 @@ impl Request {
         Regex::new(&pattern).unwrap().is_match(&self.text)
     }
 
-    /// Gives the answer of a step or rule, if it has one.
+    /// Replies to this request with the reply, error or broken connection that `step` specifies. If
+    /// it specifies none, the request stays unanswered.
     pub(super) fn answer(&mut self, step: &Json) {
         let reply = match (step.get("reply"), step["error"].as_str()) {
             (Some(reply), _) => Ok(value(reply)),
@@ -56,10 +57,10 @@ fn refusal(text: &str) -> RedisResult<Value> {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) refuses_subscriptions: bool,
-    /// If set, the reply to each `LOCK.INFO`, which is then not recorded.
+    /// If this is set, every `LOCK.INFO` gets this reply and is not recorded.
     pub(super) info: Option<Json>,
     pub(super) rules: Vec<Json>,
-    /// Those that no rule has taken.
+    /// The requests that matched no rule and that no step has taken yet.
     pub(super) requests: VecDeque<Request>,
     pub(super) subscriber: Option<mpsc::UnboundedSender<String>>,
     ids: Vec<String>,
@@ -97,7 +98,7 @@ impl State {
     }
 }
 
-/// With its number as a coordinator.
+/// The fake server's shared state, and its number when it acts as a coordinator.
 #[derive(Clone, Default)]
 pub(super) struct Server(pub(super) Arc<Mutex<State>>, pub(super) u64);
 

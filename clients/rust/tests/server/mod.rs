@@ -1,4 +1,4 @@
-//! A server with the module.
+//! Starts real servers with the redis-lock module for the tests.
 
 #![allow(dead_code, reason = "each test program uses a part")]
 
@@ -41,7 +41,7 @@ impl Server {
         Self::with_module("")
     }
 
-    /// A cluster of one node.
+    /// Starts a cluster that consists of one node.
     pub(crate) async fn cluster() -> Self {
         Self::cluster_with("").await
     }
@@ -57,7 +57,7 @@ impl Server {
         server
     }
 
-    /// A coordinator that is its own only node.
+    /// Starts a quorum of one server, which is both the coordinator and the only node.
     pub(crate) fn quorum() -> Self {
         let coordinator = module().with_file_name("libredis_quorum.so");
         let server = Self::with_module(&format!(
@@ -75,7 +75,7 @@ impl Server {
         format!("unix://{}/missing", self.folder.display())
     }
 
-    /// A sentinel that knows this server as "main".
+    /// Starts a Sentinel that monitors this server under the name "main".
     pub(crate) fn sentinel(&self) -> Self {
         let settings = format!("sentinel monitor main 127.0.0.1 {} 1", self.port);
         Self::launch(&settings, &["--sentinel"])
@@ -118,7 +118,7 @@ impl Server {
         format!("redis://127.0.0.1:{}", self.port)
     }
 
-    /// How many wait for a lock.
+    /// The number of requests in the lock's queue.
     pub(crate) fn waiters(&self, key: &str) -> usize {
         self.try_call::<Vec<redis::Value>>(&["LOCK.QUEUE", key])
             .expect("an array")

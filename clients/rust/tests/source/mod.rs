@@ -1,4 +1,4 @@
-//! The files of the crate.
+//! Lists the source files under a path, for the tests that examine the crate's code.
 
 use std::fs;
 use std::path::{Path, PathBuf};
