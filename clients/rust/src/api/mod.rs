@@ -1,10 +1,11 @@
-//! What applications call: settings, guards and closing.
+//! The public types with which applications configure, acquire and release locks.
 
 mod guard;
 mod lock;
 mod locks;
 mod multi_guard;
 mod multi_lock;
+mod report;
 
 pub use guard::LockGuard;
 pub use lock::Lock;

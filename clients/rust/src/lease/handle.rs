@@ -1,4 +1,4 @@
-//! A held lock as a string, in the format that all packages share.
+//! Encodes a held lock as a string, in the format that the packages of all languages share.
 
 use std::fmt;
 use std::sync::Arc;
@@ -53,8 +53,9 @@ impl Handle {
         })
     }
 
-    /// Starts the lease anew, so that the clocks of two processes need not be compared.
-    pub(crate) async fn resume(self, route: Route) -> Result<Arc<Lease>, Error> {
+    /// Takes over the lock by renewing it. Restarting the lease avoids having to compare the clocks
+    /// of the exporting and the resuming process.
+    pub(crate) async fn resume(&self, route: Route) -> Result<Arc<Lease>, Error> {
         match (self.is_quorum, route.is_quorum()) {
             (true, false) => return Err(Error::Invalid("the handle is for a quorum")),
             (false, true) => return Err(Error::Invalid("the handle is not for a quorum")),
@@ -73,7 +74,7 @@ impl Handle {
         let unanswered = (last.is_repeat && !self.is_quorum).then_some(settings.ttl);
         let cap = self.cap.into_iter().chain(unanswered).min();
         let term = Term::confirmed(*settings, last.sent, validity, cap);
-        let lease = Lease::new(route, self.holder, self.token, term);
+        let lease = Lease::new(route, self.holder.clone(), self.token, term);
         lease.check()?;
         Ok(lease)
     }

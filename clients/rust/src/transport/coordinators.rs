@@ -1,14 +1,15 @@
-//! Which coordinator is in use, and one attempt on it.
+//! Chooses which coordinator of a quorum to use, and sends single requests to it.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use redis::{Cmd, RedisError, RedisResult, Value, make_extension_error};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
+use super::backlog::Backlog;
 use super::local_queue::LocalQueues;
 use super::outage::Outage;
 use super::pool::Pool;
@@ -16,11 +17,10 @@ use super::room::{Lane, Room, Ticket};
 use super::ttl_limit::TtlLimit;
 use crate::adapter::{Connection, Dialer};
 use crate::protocol::{ATTEMPT_TIMEOUT, Fields, cannot_serve, is_full, no_reply};
-use crate::runtime::timeout_while_running;
-use crate::runtime::{locked, within};
+use crate::runtime::{timeout_while_running, within};
 
-/// With a silent node, each probe takes the coordinator's whole node timeout. Those of many keys
-/// would use up the connections.
+/// Limits the concurrent probes per coordinator. If a node is silent, each probe takes the
+/// coordinator's whole node timeout, so probes for many keys could use up all connections.
 const PROBES_AT_ONCE: usize = 2;
 
 struct Coordinator {
@@ -37,18 +37,16 @@ pub(crate) struct Coordinators {
     pub(crate) queues: LocalQueues,
     pub(super) ttl_limit: TtlLimit,
     pub(crate) outage: Outage,
-    /// A `ttl` after the last late renewal. Until then, another one is no news.
-    behind_until: Mutex<Option<Instant>>,
+    pub(super) backlog: Backlog,
 }
 
-/// An open connection for one attempt. Dropping it ends the request on the coordinator.
+/// A connection that is reserved for one request. Dropping it closes the connection, which ends the
+/// request on the coordinator.
 pub(crate) struct Reservation<'a> {
     coordinators: &'a Coordinators,
     pub(crate) index: usize,
     lane: Lane,
     limit: Duration,
-    /// For room.
-    pub(super) waited: Duration,
     connection: Box<dyn Connection>,
     _ticket: Ticket,
 }
@@ -68,7 +66,7 @@ impl Coordinators {
             queues: LocalQueues::default(),
             ttl_limit: TtlLimit::default(),
             outage: Outage::default(),
-            behind_until: Mutex::default(),
+            backlog: Backlog::default(),
         }
     }
 
@@ -80,7 +78,8 @@ impl Coordinators {
         self.current.load(Ordering::Relaxed)
     }
 
-    /// Moves on from a coordinator that has failed, unless another request has done so.
+    /// Switches to the next coordinator if `error` shows that the one at `index` cannot serve,
+    /// unless another request has switched already.
     pub(crate) fn report(&self, index: usize, error: &RedisError) {
         if cannot_serve(error) {
             let next = (index + 1) % self.count();
@@ -96,20 +95,20 @@ impl Coordinators {
             .find_map(|coordinator| coordinator.pool.unfinished_handshake())
     }
 
-    /// Opens a connection for `BLOCK`, which does not count towards the bound.
+    /// Opens a connection for a request with `BLOCK`. It does not count towards
+    /// `QUORUM_CONNECTIONS`.
     pub(crate) async fn dedicated(&self, index: usize) -> RedisResult<Box<dyn Connection>> {
         within(ATTEMPT_TIMEOUT, self.all[index].pool.dialer.dial()).await
     }
 
-    /// Waits for room, then for a connection to the given coordinator or else the current one.
-    /// `limit` applies to connecting, and again to the reply.
+    /// Waits for a free connection to the coordinator `fixed`, or to the current one if that is
+    /// `None`. `limit` is the timeout for connecting, and separately for the reply.
     pub(crate) async fn reserve(
         &self,
         fixed: Option<usize>,
         lane: Lane,
         limit: Duration,
     ) -> RedisResult<Reservation<'_>> {
-        let began = Instant::now();
         let choose = || fixed.unwrap_or_else(|| self.current());
         loop {
             let index = choose();
@@ -119,24 +118,24 @@ impl Coordinators {
             if index != choose() {
                 continue;
             }
-            let waited = began.elapsed();
+            let began = Instant::now();
             let (connection, ticket) = within(limit, coordinator.pool.take(ticket))
                 .await
+                .inspect_err(|_| self.outage.note_failure(began))
                 .inspect_err(report)?;
             return Ok(Reservation {
                 coordinators: self,
                 index,
                 lane,
                 limit,
-                waited,
                 connection,
                 _ticket: ticket,
             });
         }
     }
 
-    /// Sends an inspection to one coordinator. A failure also fails the probes that wait behind
-    /// it, which would otherwise time out one after the other.
+    /// Sends an inspection to one coordinator. If it fails, the other pending probes of that
+    /// coordinator fail too, instead of timing out one after the other.
     pub(crate) async fn probe(&self, index: usize, command: &Cmd) -> RedisResult<Value> {
         let coordinator = &self.all[index];
         let attempt = async {
@@ -155,21 +154,6 @@ impl Coordinators {
         reply
     }
 
-    /// Warns when a renewal has waited for a connection for half of the time between two.
-    pub(super) fn note_renewal(&self, waited: Duration, ttl: Duration) {
-        if waited <= ttl / 6 {
-            return;
-        }
-        let now = Instant::now();
-        let last = locked(&self.behind_until).replace(now + ttl);
-        if last.is_none_or(|until| until < now) {
-            log::warn!(
-                "renewals are falling behind, locks may be lost: one waited {waited:.0?} for a \
-                 connection to the coordinator. Hold fewer locks, or raise their ttl"
-            );
-        }
-    }
-
     pub(super) fn close_idle(&self) {
         for coordinator in &self.all {
             coordinator.pool.close_idle();
@@ -178,8 +162,9 @@ impl Coordinators {
 }
 
 impl Coordinator {
-    /// Waits for room for as long as other requests get replies. Those that fill the room of a
-    /// silent coordinator may have far more time than this one.
+    /// Waits for a free connection, but fails if the coordinator answers no request for `limit`.
+    /// The requests that occupy a silent coordinator's connections may have much longer timeouts
+    /// than this one.
     async fn enter(&self, lane: Lane, limit: Duration) -> RedisResult<Ticket> {
         let mut ticket = pin!(self.room.enter(lane));
         loop {
@@ -197,9 +182,11 @@ impl Reservation<'_> {
     pub(crate) async fn send(mut self, command: &Cmd) -> RedisResult<Value> {
         let (coordinators, index) = (self.coordinators, self.index);
         let coordinator = &coordinators.all[index];
+        let began = Instant::now();
         let mut reply = within(self.limit, self.connection.send(command)).await;
         if reply.as_ref().is_err_and(|error| error.code().is_none()) {
-            // Its other connections are probably dead too.
+            // This connection broke or timed out, so the coordinator's idle connections are
+            // probably dead too.
             coordinator.pool.close_idle();
         } else if !reply.as_ref().is_err_and(is_full) {
             coordinator.replies.fetch_add(1, Ordering::Relaxed);
@@ -213,7 +200,12 @@ impl Reservation<'_> {
         }
         match &reply {
             Ok(_) => coordinators.outage.end(),
-            Err(error) => coordinators.report(index, error),
+            Err(error) => {
+                if cannot_serve(error) {
+                    coordinators.outage.note_failure(began);
+                }
+                coordinators.report(index, error);
+            }
         }
         reply
     }

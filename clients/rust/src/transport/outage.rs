@@ -1,6 +1,8 @@
-//! An outage of a server or quorum is logged once, however many wait, and its cause is looked for.
+//! Tracks the outages of a server or quorum. Each outage is logged once, however many callers wait,
+//! and its cause is diagnosed with a new connection.
 
 use std::sync::Mutex;
+use std::time::Duration;
 
 use redis::RedisError;
 use tokio::time::Instant;
@@ -15,15 +17,56 @@ pub(crate) struct Outage(Mutex<State>);
 #[derive(Default)]
 struct State {
     last_reply: Option<Instant>,
+    /// Whether a request has failed without any other getting a reply, and the server has not
+    /// answered since.
+    is_down: bool,
+    /// When the server answered again after it was last down.
+    recovered: Option<Instant>,
     is_reported: bool,
     last_diagnosis: Option<Instant>,
-    /// Why a new connection failed, if no reply has come since.
+    /// Why the diagnostic connection failed. The next reply from the server clears this.
     diagnosis: Option<RedisError>,
 }
 
+impl State {
+    fn recover(&mut self) {
+        if std::mem::take(&mut self.is_down) {
+            self.recovered = Some(Instant::now());
+        }
+    }
+}
+
 impl Outage {
+    /// Records that a request has failed. The server counts as down unless it has replied to
+    /// another request since `began`.
+    pub(super) fn note_failure(&self, began: Instant) {
+        let mut state = locked(&self.0);
+        state.is_down |= state.last_reply <= Some(began);
+    }
+
+    /// Records that the server has accepted a new connection.
+    pub(super) fn note_reconnection(&self) {
+        locked(&self.0).recover();
+    }
+
+    /// The time from `began`, or from the end of a later outage, to the server's last reply. It is
+    /// zero for one attempt timeout after an outage, because requests that were sent during the
+    /// outage can occupy their slots for that long.
+    pub(super) fn time_with_replies_since(&self, began: Instant) -> Duration {
+        let state = locked(&self.0);
+        match (state.last_reply, state.recovered) {
+            _ if state.is_down => Duration::ZERO,
+            (Some(last), None) => last.saturating_duration_since(began),
+            (Some(last), Some(recovered)) if last > recovered + ATTEMPT_TIMEOUT => {
+                last.saturating_duration_since(began.max(recovered))
+            }
+            _ => Duration::ZERO,
+        }
+    }
+
     pub(super) fn end(&self) {
         let mut state = locked(&self.0);
+        state.recover();
         state.last_reply = Some(Instant::now());
         (state.is_reported, state.diagnosis) = (false, None);
     }
@@ -32,8 +75,8 @@ impl Outage {
         locked(&self.0).diagnosis.clone()
     }
 
-    /// Returns true once in a lookup interval at most, and only if a request that was sent at
-    /// `began` has had no reply since, nor has any other.
+    /// Returns whether to open a diagnostic connection. That is done only if the server has not
+    /// replied to any request since `began`, and at most once per `LOOKUP_INTERVAL`.
     pub(super) fn needs_diagnosis(&self, began: Instant) -> bool {
         let mut state = locked(&self.0);
         let is_due = state.last_reply < Some(began)
@@ -46,8 +89,9 @@ impl Outage {
         is_due
     }
 
-    /// Opens a connection to see why that fails. Cluster connections and connection managers of
-    /// redis-rs reconnect for longer than a caller waits, and say nothing meanwhile.
+    /// Opens a new connection and records why that fails. The cluster connections and connection
+    /// managers of redis-rs keep reconnecting for longer than a caller waits, and report no error
+    /// meanwhile.
     pub(super) async fn diagnose(&self, dialer: &dyn Dialer) {
         let began = Instant::now();
         let record = |diagnosis| {
@@ -65,7 +109,8 @@ impl Outage {
         });
     }
 
-    /// Logs why an attempt has failed, unless another has had a reply since it began.
+    /// Logs the cause of an outage once. Nothing is logged if the server has replied to another
+    /// request since the failed one `began`.
     pub(crate) fn report(&self, began: Instant, cause: &RedisError) {
         let mut state = locked(&self.0);
         if !state.is_reported && state.last_reply < Some(began) {

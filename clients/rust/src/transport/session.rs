@@ -1,4 +1,4 @@
-//! What all locks of one connection share.
+//! The state that all locks of one `Locks` and its clones share.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::coordinators::Coordinators;
+use super::events::Events;
 use super::key_check::KeyChecker;
 use super::releaser::Releaser;
 use super::route::Route;
@@ -20,6 +21,7 @@ use crate::protocol::GRACE;
 
 pub(crate) struct Session {
     pub(crate) route: Route,
+    pub(crate) events: Arc<Events>,
     /// Unused over a quorum.
     pub(crate) key_checker: Arc<KeyChecker>,
     /// Used only over a quorum.
@@ -27,7 +29,8 @@ pub(crate) struct Session {
     /// Used only over a quorum.
     pub(crate) stranded: Arc<StrandedVotes>,
     pub(crate) has_logged_quiet: AtomicBool,
-    /// Each acquisition and each clean-up has a receiver, so that closing can wait for them.
+    /// Whether `close` was called. Each acquisition and each background clean-up holds a receiver,
+    /// so `close` can wait for them by waiting until no receiver is left.
     pub(crate) is_closed: watch::Sender<bool>,
 }
 
@@ -45,6 +48,7 @@ impl Session {
     fn with(route: Route) -> Arc<Self> {
         Arc::new(Self {
             route,
+            events: Arc::default(),
             key_checker: Arc::default(),
             releaser: Arc::default(),
             stranded: Arc::default(),
@@ -53,8 +57,8 @@ impl Session {
         })
     }
 
-    /// Finishes in the background what a dropped future or guard leaves behind. Either may be
-    /// dropped outside of its runtime.
+    /// Runs the clean-up for a dropped future or guard in the background, for up to `limit`. The
+    /// runtime is passed in because the drop may happen outside of any runtime.
     pub(crate) fn clean_up(
         &self,
         runtime: &Handle,
@@ -70,7 +74,11 @@ impl Session {
 
     pub(crate) async fn close(&self) {
         self.is_closed.send_replace(true);
-        let _ = timeout(GRACE, self.is_closed.closed()).await;
+        let finished = async {
+            self.is_closed.closed().await;
+            self.events.flush().await;
+        };
+        let _ = timeout(GRACE, finished).await;
         self.disconnect();
     }
 
