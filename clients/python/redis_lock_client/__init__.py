@@ -10,14 +10,17 @@ from ._api.tasks import AsyncLock, AsyncMultiLock, aclose
 from ._api.threads import Lock, MultiLock, close
 from ._errors import Deadlock, LockBusy, LockClosed, LockError, LockLost, QueueFull
 from ._info import Grant, LockInfo
+from ._lease.events import AcquisitionEnded, HoldEnded, add_listener
 
 __version__ = "0.1.6"
 
 __all__ = [
+    "AcquisitionEnded",
     "AsyncLock",
     "AsyncMultiLock",
     "Deadlock",
     "Grant",
+    "HoldEnded",
     "Lock",
     "LockBusy",
     "LockClient",
@@ -29,6 +32,7 @@ __all__ = [
     "QueueFull",
     "Quorum",
     "aclose",
+    "add_listener",
     "close",
 ]
 

@@ -13,12 +13,16 @@ import redis.asyncio.lock
 import redis.lock
 from redis.exceptions import LockNotOwnedError
 
+from ._acquire.acquisition import busy
 from ._acquire.server import ServerAcquisition
 from ._acquire.waiters import waiters_of
 from ._errors import Deadlock, LockBusy, QueueFull, logger
 from ._info import Grant
 from ._lease.inspection import inspect
 from ._lease.lease import NOT_RELEASED, Lease
+from ._lease.release import GONE
+from ._lease.timed_holds import TimedHold, timed_hold_of
+from ._lease.watch import Watch, watch_if_observed
 from ._protocol.commands import Holder, Name
 from ._protocol.info import bytes_of
 from ._protocol.replies import describe
@@ -70,25 +74,35 @@ class Operations:
         # Not only at the release, which would leave the lock held.
         _refuse_own_script(lock, "release")
         _warn_of_own_acquire(lock.__class__)
-        await self._session.check_can_wait()
         owner = self._session.encode(
             check_name("token", uuid.uuid4().hex if token is None else token)
         )
         settings = self._settings(blocking, wait)
+        watch = watch_if_observed(self._session, self._key)
+        try:
+            await self._session.check_can_wait()
+            await self._wait(settings, owner, lock.sleep if sleep is None else sleep, watch)
+        except BaseException as error:
+            if watch:
+                watch.fail(error)
+            if isinstance(error, LockBusy):
+                return False
+            raise
+        lock.local.token = owner
+        return True
+
+    async def _wait(
+        self, settings: Settings, owner: bytes, sleep: float, watch: Watch | None
+    ) -> None:
         deadline = self._session.runtime.now() + settings.wait
         while True:
             try:
-                await self._acquire(settings, owner, deadline)
-            except LockBusy:
-                return False
-            except (Deadlock, QueueFull):
+                return await self._acquire(settings, owner, deadline, watch)
+            except (Deadlock, QueueFull) as error:
                 # redis-py knows neither, and lets unrelated callers use one token.
                 if (left := deadline - self._session.runtime.now()) <= 0:
-                    return False
-                await self._session.runtime.sleep(min(lock.sleep if sleep is None else sleep, left))
-            else:
-                lock.local.token = owner
-                return True
+                    raise busy(settings) from error
+                await self._session.runtime.sleep(min(sleep, left))
 
     async def locked(self) -> bool:
         return (await inspect(self._session, self._key)).locked
@@ -110,6 +124,11 @@ class Operations:
         return known_owner != owner or session.runtime.now() < end
 
     def _note_end(self, owner: bytes, end: float) -> None:
+        if timed := timed_hold_of(self._session, self._session.encode(self._key), owner):
+            timed.move_end(end)
+        self._store_end(owner, end)
+
+    def _store_end(self, owner: bytes, end: float) -> None:
         # A program may have replaced `local` with an object that takes only a token.
         with contextlib.suppress(AttributeError):
             setattr(self._lock.local, _LEASE_END, (owner, end))
@@ -132,12 +151,25 @@ class Operations:
             logger.warning(NOT_RELEASED, holder.quoted_key, describe(error))
 
     async def _release(self, holder: Holder) -> None:
+        watch = None
         # With several, as under different prefixes, the next renewal shows which one has ended.
         match list(_renewed.get((self._session, holder.key, holder.owner), ())):
             case [lease]:
                 lease.stop()
                 _forget(lease)
-        if (await call(self._session, holder, holder.release_anew(None))).reply != 1:
+                watch = lease.watch
+            case [] if timed := timed_hold_of(self._session, holder.key, holder.owner):
+                timed.stop()
+                watch = timed.watch
+        try:
+            was_held = (await call(self._session, holder, holder.release_anew(None))).reply == 1
+        except BaseException as error:
+            if watch:
+                watch.abandon(error)
+            raise
+        if watch:
+            watch.end("released" if was_held else "lost", None if was_held else GONE, True)
+        if not was_held:
             raise self._not_owned("release")
 
     async def extend(self, seconds: float, replaces: bool) -> Literal[True]:
@@ -168,19 +200,33 @@ class Operations:
             is_default_ttl=lock.renewed_ttl is DEFAULT_TTL,
         )
 
-    async def _acquire(self, settings: Settings, owner: bytes, deadline: float) -> None:
+    async def _acquire(
+        self, settings: Settings, owner: bytes, deadline: float, watch: Watch | None
+    ) -> None:
         acquisition = _Acquisition(self._session, settings, owner, deadline)
-        waiters = waiters_of(self._lock.redis)
+        waiters, lease, timed = waiters_of(self._lock.redis), None, None
         try:
             waiters.add(acquisition)
             lease = await acquisition.run()
             # A renewed lease is known only while it is in `_renewed`.
-            self._note_end(owner, 0.0 if settings.renew else lease.term.end)
+            self._store_end(owner, 0.0 if settings.renew else lease.term.end)
+            if watch:
+                lease.report_to(watch)
             if settings.renew:
                 _keep(lease)
+            elif watch:
+                timed = TimedHold(self._session, lease.holder, watch)
+                timed.start(lease.term.end)
+            if watch:
+                watch.announce_grant()
         except GeneratorExit:
             raise
         except BaseException:
+            if lease:
+                lease.stop()
+                _forget(lease)
+            if timed:
+                timed.stop()
             await acquisition.abandon()
             raise
         finally:

@@ -15,7 +15,7 @@ from ._protocol.settings import check_flag
 from ._protocol.table import Ask
 from ._runtime.base import Runtime
 from ._runtime.threads import ThreadRuntime
-from ._transport.scheduler import Scheduled, Scheduler
+from ._transport.scheduler import OnDrop, Scheduled, Scheduler
 from ._transport.session import ServerSession, SessionSource
 from ._transport.subscriber import Subscriber
 
@@ -207,8 +207,10 @@ class _WatchedScheduler(Scheduler):
         self._holders = holders
         self._timers: dict[float, Callable[[], None]] = {}
 
-    def add(self, lease: Scheduled, due: float, renewed_key: bytes | None) -> None:
-        super().add(lease, due, renewed_key)
+    def add(
+        self, lease: Scheduled, due: float, renewed_key: bytes | None, on_drop: OnDrop = None
+    ) -> None:
+        super().add(lease, due, renewed_key, on_drop)
         if isinstance(lease, Lease):
             self._holders.add(lease)
 

@@ -12,6 +12,7 @@ from .._adapter.quorum import Quorum
 from .._errors import Deadlock, LockBusy, logger
 from .._lease import handles
 from .._lease.lease import Lease
+from .._lease.watch import watch_if_observed
 from .._protocol.commands import Name
 from .._protocol.replies import describe
 from .._protocol.settings import (
@@ -226,15 +227,39 @@ class BaseLock:
         self._has_exported = True
         self._holds.shut_out(asking_caller(self._runtime))
         self._holds.forget(hold)
+        if watch := hold.lease.watch:
+            try:
+                watch.end("exported", on_caller=True)
+            except BaseException:
+                # The caller never gets the handle, so nobody else could release the lock.
+                hold.lease.abandon(hold.ticket)
+                raise
         return handle
 
     @classmethod
     async def _resume(cls: type[Self], client: Client | Quorum, handle: str | bytes) -> Self:
-        lease = await handles.resume(session_of(client, cls._runtime), handle)
-        key = lease.holder.name if isinstance(lease.holder.name, str) else lease.holder.key
-        lock = cls(client, key, ttl=lease.holder.ttl, renew=not lease.term.is_fixed)
-        lock._holds.add(Hold(lease, Owner(lease.holder.owner), caller=None, is_block=False))
+        session = session_of(client, cls._runtime)
+        parsed = handles.parse(session, handle)
+        key = parsed.holder.name if isinstance(parsed.holder.name, str) else parsed.holder.key
+        watch = watch_if_observed(session, key)
+        try:
+            lease = await handles.resume(session, parsed)
+            lock = cls(client, key, ttl=lease.holder.ttl, renew=not lease.term.is_fixed)
+        except BaseException as error:
+            if watch:
+                watch.fail(error)
+            raise
+        hold = Hold(lease, Owner(lease.holder.owner), caller=None, is_block=False)
+        lock._holds.add(hold)
+        if watch:
+            lease.report_to(watch)
         lease.keep_alive()
+        if watch:
+            try:
+                watch.announce_grant()
+            except BaseException:
+                lock._abandon(hold)
+                raise
         return lock
 
 

@@ -9,6 +9,7 @@ from .._acquire.server import ServerAcquisition
 from .._acquire.waiters import Waiters
 from .._errors import Deadlock, TimedDeadlock
 from .._lease.lease import Lease
+from .._lease.watch import Watch, watch_if_observed
 from .._protocol.constants import MIN_BACKOFF
 from .._protocol.settings import Settings
 from .._transport.session import QuorumSession, ServerSession
@@ -24,6 +25,9 @@ class Entry:
     _on_failure: Callable[[], None] | None = None
     _error: Exception | None = None
     _running: Acquisition | None = None
+
+    # None for a re-entry, and without a listener.
+    _watch: Watch | None = None
 
     def __init__(
         self,
@@ -61,14 +65,18 @@ class Entry:
                 while not (hold := self._reenter(lease)):
                     await self._wait_for_slot()
                 return hold
+            self._watch = watch_if_observed(session, settings.key)
             await session.check_can_wait()
             self._refuse_reentry()
             self._holds.begin_asking(caller)
             while not (hold := await self._try_to_hold()):
                 await self._wait_for_slot()
             return hold
-        except Deadlock as error:
-            if settings.wait < math.inf:
+        except BaseException as error:
+            if self._watch:
+                # A call for several keys uses `fail` to stop this wait after losing an earlier key.
+                self._watch.fail(error, "cancelled" if error is self._error else None)
+            if isinstance(error, Deadlock) and settings.wait < math.inf:
                 raise TimedDeadlock(*error.args) from None
             raise
         finally:
@@ -118,11 +126,15 @@ class Entry:
             if not self._holds.add(hold):
                 await acquisition.abandon()
                 return None
+            if self._watch:
+                hold.lease.report_to(self._watch)
             hold.lease.keep_alive()
             if settings.reentrant:
                 reentry.remember(runner, hold.lease, settings)
             if scope:
                 hold.leave_scope = scope.enter(hold.lease, common_owner, bool(settings.mode))
+            if self._watch:
+                self._watch.announce_grant()
             return hold
         except GeneratorExit:
             raise

@@ -2,9 +2,10 @@
 
 import math
 import re
+from typing import NamedTuple
 
 from .._errors import LockError, LockLost
-from .._protocol.commands import Name
+from .._protocol.commands import Holder, Name
 from .._protocol.constants import MAX_NUMBER
 from .._transport.calls import call
 from .._transport.session import Session
@@ -17,6 +18,14 @@ FORMAT = re.compile(
 )
 
 
+class Handle(NamedTuple):
+    holder: Holder
+    token: int
+    is_fixed: bool
+    hold_ms: int
+    cap_ms: int | None
+
+
 async def export(lease: Lease) -> str:
     if lease.term.max_hold_deadline < math.inf:
         raise LockError(f"{lease.holder.name!r} cannot be exported: it has hold_at_most")
@@ -27,7 +36,7 @@ async def export(lease: Lease) -> str:
     return ".".join(["lock1", *kinds, holder.key.hex(), holder.owner.hex(), *map(str, numbers)])
 
 
-async def resume(session: Session, handle: str | bytes) -> Lease:
+def parse(session: Session, handle: str | bytes) -> Handle:
     if isinstance(handle, bytes):
         handle = handle.decode(errors="replace")
     if not isinstance(handle, str):
@@ -41,11 +50,16 @@ async def resume(session: Session, handle: str | bytes) -> Lease:
     holder = session.holder(_name_of(session, bytes.fromhex(key)), bytes.fromhex(owner), ttl_ms)
     if holder.is_quorum != (where == "q"):
         raise ValueError(f"handle needs {'a Quorum' if where == 'q' else 'a client, not a Quorum'}")
+    return Handle(holder, token, kind == "f", hold_ms, cap_ms or None)
 
+
+async def resume(session: Session, handle: Handle) -> Lease:
+    holder, token, is_fixed, hold_ms, cap_ms = handle
+    ttl_ms = holder.ttl_ms
     renewal = await call(session, holder, holder.renew(token, ttl_ms))
     if not (granted_ms := holder.renewed_ms(renewal.reply, ttl_ms)):
         raise LockLost(f"{holder.name!r} was lost before it was resumed: {GONE}")
-    term = Term(ttl_ms, kind == "f", session.runtime.now() + hold_ms / 1000, cap_ms or None)
+    term = Term(ttl_ms, is_fixed, session.runtime.now() + hold_ms / 1000, cap_ms)
     if renewal.failures and not holder.is_quorum:
         term.note_unanswered(ttl_ms)
     term.start(renewal.sent, granted_ms)

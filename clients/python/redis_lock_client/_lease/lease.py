@@ -11,12 +11,15 @@ from .._protocol.replies import describe, with_ttl
 from .._protocol.request import Priority, Request
 from .._transport.calls import exchange
 from .._transport.session import Session
+from .events import HoldOutcome
 from .release import GONE, Release
 from .term import Term
+from .watch import Watch
 
 # How often a caller looks whether the renewal before its own has ended.
 TURN_POLL = 0.005
 MAX_HOLD_OVER = "its maximum hold is over"
+FIXED_LEASE_OVER = "its fixed lease ended"
 NOT_RELEASED = "lock %s was not released: %s"
 
 
@@ -27,6 +30,8 @@ class State(enum.Enum):
 
 
 class Lease:
+    watch: Watch | None = None
+
     def __init__(self, session: Session, holder: Holder, token: int, term: Term) -> None:
         self.session = session
         self.holder = holder
@@ -89,6 +94,11 @@ class Lease:
             return None
         return self.session.failure(f"renewing {self.holder.name!r}", self._cause)
 
+    def report_to(self, watch: Watch) -> None:
+        """Makes the end of this lease an event. Call this before `keep_alive`."""
+        watch.begin_hold(self.token)
+        self.watch = watch
+
     def keep_alive(self) -> None:
         """Renews the lease until it is released, lost, or no longer referred to."""
         with self.session.runtime.mutex:
@@ -146,16 +156,24 @@ class Lease:
             self.on_loss = None
             self.stop()
         if self._is_gone:
+            self._report_end("lost", self._reason, on_caller=True)
             return False
-        if (
-            self._renewal
-            and not self.holder.is_quorum
-            and self.term.hold_ms(self.session.runtime.now())
-        ):
-            await self._wait_for_turn()
-        # The server may still have a lease that is over here, but nobody waits for that reply.
-        release = self._ahead or self._release()
-        loss = await release.run(self.term.end if was_held else 0.0, patience)
+        try:
+            if (
+                self._renewal
+                and not self.holder.is_quorum
+                and self.term.hold_ms(self.session.runtime.now())
+            ):
+                await self._wait_for_turn()
+            # The server may still have a lease that is over here, but nobody waits for that reply.
+            release = self._ahead or self._release()
+            loss = await release.run(self.term.end if was_held else 0.0, patience)
+        except BaseException as error:
+            if self._reason:
+                self._report_end("lost", self._reason)
+            elif self.watch:
+                self.watch.abandon(error)
+            raise
         self._has_run_release = True
         if not was_held:
             loss = self._reason or with_ttl(
@@ -163,10 +181,19 @@ class Lease:
             )
         if loss and not was_reported:
             self._report_loss(self._note_loss(loss))
+        elif not loss:
+            self._report_end("released", on_caller=True)
         return loss is None
 
-    def abandon(self, ticket: object) -> Request | None:
+    def abandon(self, ticket: object) -> None:
         """Ends a hold in the background, however far an interrupted release has come."""
+        self._start_release(ticket)
+        if not self.holds:
+            outcome: HoldOutcome = "lost" if self._reason else "abandoned"
+            self._report_end(outcome, self._reason or "the call was interrupted")
+
+    def _start_release(self, ticket: object) -> Request | None:
+        """Ends a hold without waiting. Returns the request, if one has to be sent now."""
         if self.session.is_inherited:
             return None
         with self.session.runtime.mutex:
@@ -195,13 +222,20 @@ class Lease:
         with self.session.runtime.mutex:
             if not (was_held := self.is_held):
                 self.lose(self._why_expired())
-            if not (request := self.abandon(ticket)):
+            if not (request := self._start_release(ticket)):
+                if not self.holds:
+                    self._report_end("released")
                 return
         await exchange(self.session, request, self.session.runtime.now() + GRACE, is_sent=True)
         if isinstance(request.reply, Exception):
             self.session.warnings.add(NOT_RELEASED, self.holder.quoted_key, describe(request.reply))
+            self._report_end("abandoned", describe(request.reply))
         elif was_held and request.reply in (0, -1) and not request.failures:
             self._report_loss(GONE)
+        elif request.has_reply:
+            self._report_end("released")
+        else:
+            self._report_end("abandoned", "the release got no reply in time")
 
     def _release(self) -> Release:
         return Release(self.session, self.holder, self.token, self.term)
@@ -260,7 +294,7 @@ class Lease:
         if self.term.is_last:
             return MAX_HOLD_OVER
         if not self.term.needs_renewal:
-            return with_ttl("its fixed lease ended", self.term.ttl_ms)
+            return with_ttl(FIXED_LEASE_OVER, self.term.ttl_ms)
         cause = f": {describe(self._cause)}" if self._cause else ""
         return with_ttl(f"no renewal succeeded in time{cause}", self.term.ttl_ms)
 
@@ -273,7 +307,9 @@ class Lease:
         if self._due:
             self.session.scheduler.remove(self, self._due)
         self._due = due
-        self.session.scheduler.add(self, due, None if self.term.is_fixed else self.holder.key)
+        renewed_key = None if self.term.is_fixed else self.holder.key
+        on_drop = self.watch.on_drop if self.watch else None
+        self.session.scheduler.add(self, due, renewed_key, on_drop)
 
     @contextlib.contextmanager
     def _renewing_as_caller(self) -> Iterator[None]:
@@ -376,5 +412,13 @@ class Lease:
         if on_loss := self.on_loss:
             on_loss()
         # A release logs on its caller's thread, since the program may end right after it.
-        warn = logger.warning if self._state is State.RELEASED else self.session.warnings.add
+        is_release = self._state is State.RELEASED
+        warn = logger.warning if is_release else self.session.warnings.add
         warn("lock %s was lost: %s", self.holder.quoted_key, reason)
+        self._report_end("lost", reason, on_caller=is_release)
+
+    def _report_end(
+        self, outcome: HoldOutcome, cause: str | None = None, on_caller: bool = False
+    ) -> None:
+        if self.watch:
+            self.watch.end(outcome, cause, on_caller)

@@ -77,7 +77,7 @@ def explain(error: Exception) -> Exception:
     return error.with_traceback(None)
 
 
-def describe(error: Exception) -> str:
+def describe(error: BaseException) -> str:
     """For logs, in one line. The `repr` of redis-py 8's errors leaves out their text."""
     text = f"{type(error).__name__}: {error}"
     return "".join(char if char.isprintable() else repr(char)[1:-1] for char in text)

@@ -109,6 +109,29 @@ def start_thread(name: str, target: Callable[[], None]) -> bool:
     return True
 
 
+def start_application_thread(name: str, target: Callable[[], None]) -> bool:
+    """`start_thread` for the application's code, which may wait for locks."""
+
+    def run_target() -> None:
+        _background.pop(threading.get_ident(), None)
+        target()
+
+    return start_thread(name, run_target)
+
+
+def is_package_thread() -> bool:
+    """Whether the package started this thread, even if the application's code runs on it now."""
+    return isinstance(threading.current_thread(), BackgroundThread)
+
+
+def call_at_exit(function: Callable[[], None]) -> None:
+    """The function may be called twice."""
+    atexit.register(function)
+    # A forked child of `multiprocessing` may skip `atexit`, but it shuts `threading` down.
+    with contextlib.suppress(AttributeError, RuntimeError):
+        threading._register_atexit(function)  # type: ignore[attr-defined]
+
+
 def _wait_for_deferred() -> None:
     end = time.monotonic() + EXIT_WAIT
     for ended, pid in _deferred.copy().items():
@@ -298,20 +321,16 @@ class ThreadRuntime(Runtime):
 
         def work() -> None:
             try:
-                with self.allow_waiting():
-                    run(job())
+                run(job())
             finally:
                 _deferred.pop(ended, None)
                 ended.set()
 
         if not ThreadRuntime._waits_at_exit:
-            atexit.register(_wait_for_deferred)
-            # A forked child of `multiprocessing` may skip `atexit`, but it shuts `threading` down.
-            with contextlib.suppress(AttributeError, RuntimeError):
-                threading._register_atexit(_wait_for_deferred)  # type: ignore[attr-defined]
+            call_at_exit(_wait_for_deferred)
             ThreadRuntime._waits_at_exit = True
         _deferred[ended] = os.getpid()
-        if not (has_started := start_thread("redis-lock-release", work)):
+        if not (has_started := start_application_thread("redis-lock-release", work)):
             _deferred.pop(ended, None)
         return has_started
 

@@ -1,15 +1,17 @@
 """Wakes leases for their next renewal or their end. Leases that are due together share a timer."""
 
 import weakref
+from collections.abc import Callable
 from typing import Protocol
 
 from .._protocol.commands import quote
 from .._runtime.base import Runtime
 from .warnings import Warnings
 
-DROPPED_LOCK = (
-    "lock %s is no longer renewed: nothing refers to its object; keep it until the release"
-)
+DROPPED = "nothing refers to its object"
+DROPPED_LOCK = f"lock %s is no longer renewed: {DROPPED}; keep it until the release"
+
+OnDrop = Callable[[], None] | None
 
 
 class Scheduled(Protocol):
@@ -20,16 +22,21 @@ class Scheduler:
     def __init__(self, runtime: Runtime, warnings: Warnings) -> None:
         self._warnings = warnings
         self._runtime = runtime
-        # Weak, so that a lock which nobody can release any more expires. Each has the key to warn
-        # of in that case, or None if it is meant to expire.
-        self._groups: dict[float, dict[weakref.ref[Scheduled], bytes | None]] = {}
+        # The references are weak, so that a lock expires once nobody can release it.
+        self._groups: dict[float, dict[weakref.ref[Scheduled], tuple[bytes | None, OnDrop]]] = {}
 
-    def add(self, lease: Scheduled, due: float, renewed_key: bytes | None) -> None:
+    def add(
+        self, lease: Scheduled, due: float, renewed_key: bytes | None, on_drop: OnDrop = None
+    ) -> None:
+        """If the lease is garbage by `due`, calls `on_drop` and warns about `renewed_key`.
+
+        A fixed lease has no `renewed_key`, because it is meant to expire.
+        """
         with self._runtime.mutex:
             if due not in self._groups:
                 self._set_timer(due)
                 self._groups[due] = {}
-            self._groups[due][weakref.ref(lease)] = renewed_key
+            self._groups[due][weakref.ref(lease)] = renewed_key, on_drop
 
     def remove(self, lease: Scheduled, due: float) -> None:
         with self._runtime.mutex:
@@ -42,8 +49,11 @@ class Scheduler:
     def _wake(self, due: float) -> None:
         with self._runtime.mutex:
             group = self._groups.pop(due, {})
-        for reference, key in group.items():
+        for reference, (key, on_drop) in group.items():
             if lease := reference():
                 lease.on_due(due)
-            elif key is not None:
+                continue
+            if key is not None:
                 self._warnings.add(DROPPED_LOCK, quote(key))
+            if on_drop:
+                on_drop()

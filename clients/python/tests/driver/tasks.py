@@ -24,6 +24,7 @@ from .common import (
     result_of_work,
     settings_of,
 )
+from .listeners import Listeners
 
 
 @dataclass
@@ -87,6 +88,8 @@ class Tasks:
         self.batches = {}
         self.inspections = {}
         self.reentries = set()
+        self.listeners = Listeners(self.start_own_lock)
+        self.own_lock = None
 
     async def main(self, first):
         await self.serve(first)
@@ -123,6 +126,18 @@ class Tasks:
         return control(self.client, request)
 
     revoke = set_reachable = held_keys = occupy
+
+    async def observe(self, request):
+        return self.listeners.serve(request)
+
+    events = unobserve = observe
+
+    def start_own_lock(self):
+        async def lock_and_release():
+            async with AsyncLock(self.client, "listener"):
+                pass
+
+        self.own_lock = asyncio.create_task(lock_and_release())
 
     async def acquire(self, request):
         kind, key = (AsyncMultiLock, "keys") if "keys" in request else (AsyncLock, "key")

@@ -25,6 +25,7 @@ from .common import (
     result_of_work,
     settings_of,
 )
+from .listeners import Listeners
 
 
 class Cancelled(BaseException):
@@ -42,6 +43,7 @@ class Threads:
         self.main_is_busy = False
         self.interruptible = None
         self.cancelled = set()
+        self.listeners = Listeners(self.take_own_lock)
         signal.signal(signal.SIGUSR1, self.interrupt)
 
     def main(self, first):
@@ -105,6 +107,15 @@ class Threads:
         return control(self.client, request)
 
     revoke = set_reachable = held_keys = occupy
+
+    def observe(self, request):
+        return self.listeners.serve(request)
+
+    events = unobserve = observe
+
+    def take_own_lock(self):
+        with Lock(self.client, "listener"):
+            pass
 
     def acquire(self, request):
         kind, key = (MultiLock, "keys") if "keys" in request else (Lock, "key")

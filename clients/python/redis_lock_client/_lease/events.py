@@ -1,0 +1,117 @@
+"""The events that an application can listen to, and its listeners."""
+
+import functools
+import inspect
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Literal
+
+from .._errors import logger
+from .._protocol.commands import Name
+from .._protocol.replies import describe
+from .._runtime.dispatcher import dispatcher, flush_at_exit
+
+AcquisitionOutcome = Literal["granted", "busy", "deadlock", "cancelled", "error"]
+HoldOutcome = Literal["released", "lost", "exported", "abandoned"]
+
+NOT_PLAIN = (
+    "a listener is never awaited or iterated, so it must be a plain function: for async work, let"
+    " it call asyncio.run_coroutine_threadsafe"
+)
+
+
+@dataclass(frozen=True)
+class AcquisitionEnded:
+    """A call has got its lock or has failed to, after waiting for `seconds`.
+
+    `token` is None unless the lock was granted. Otherwise `error` is what ended the wait.
+    """
+
+    key: Name
+    outcome: AcquisitionOutcome
+    seconds: float
+    token: int | None
+    error: BaseException | None
+
+
+@dataclass(frozen=True)
+class HoldEnded:
+    """This process has stopped holding a lock, `seconds` after the grant.
+
+    `cause` says why the lock was lost or abandoned, and is None for the other outcomes.
+    """
+
+    key: Name
+    outcome: HoldOutcome
+    seconds: float
+    token: int
+    cause: str | None
+
+
+Event = AcquisitionEnded | HoldEnded
+
+# Each change is a single operation, so threads and signal handlers need no mutex.
+listeners: dict[object, Callable[[Event], object]] = {}
+
+
+def add_listener(listener: Callable[[AcquisitionEnded | HoldEnded], object]) -> Callable[[], None]:
+    """Calls `listener` for each acquisition and each hold that ends in this process.
+
+    Returns a function that removes the listener. An acquisition, a release or an export calls the
+    listener before it returns. Other events, such as a loss, arrive on a background thread, also
+    under asyncio. An exception of the listener is logged. `async def` raises `TypeError`.
+    """
+    if not callable(listener):
+        raise TypeError(f"listener must be a function, not {listener!r}")
+    if _is_lazy(listener) or _is_lazy(type(listener).__call__):
+        raise TypeError(NOT_PLAIN)
+    flush_at_exit()
+    registration = object()
+    listeners[registration] = listener
+
+    def remove() -> None:
+        listeners.pop(registration, None)
+
+    return remove
+
+
+def deliver_here(event: Event) -> None:
+    """Calls the listeners on this thread, unless one of them is running on it already.
+
+    A signal handler or a finalizer may have interrupted a listener that holds a mutex, as those of
+    OpenTelemetry do. A second call on the same thread would then deadlock.
+    """
+    # The stack is searched because a signal could leave a flag set for ever.
+    frame = inspect.currentframe()
+    while frame and frame.f_code is not _call_listeners.__code__:
+        frame = frame.f_back
+    if frame:
+        deliver_later(event)
+    else:
+        _call_listeners(event, Exception)
+
+
+def deliver_later(event: Event) -> None:
+    dispatcher().post(functools.partial(_call_listeners, event, BaseException))
+
+
+def _call_listeners(event: Event, logged: type[BaseException]) -> None:
+    """Logs exceptions of the class `logged`. Raises any other after all listeners have run."""
+    interrupt = None
+    for listener in listeners.copy().values():
+        try:
+            # `add_listener` cannot recognise a lambda that calls an async function.
+            if inspect.iscoroutine(result := listener(event)):
+                result.close()
+                raise TypeError(NOT_PLAIN)
+        except logged as error:
+            logger.exception("a lock listener failed: %s", describe(error))
+        except BaseException as error:
+            interrupt = error
+    if interrupt:
+        raise interrupt
+
+
+def _is_lazy(function: object) -> bool:
+    checks = inspect.iscoroutinefunction, inspect.isasyncgenfunction, inspect.isgeneratorfunction
+    return any(check(function) for check in checks)
