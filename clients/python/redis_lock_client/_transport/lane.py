@@ -12,7 +12,7 @@ from .._protocol.commands import pack
 from .._protocol.constants import IN_FLIGHT
 from .._protocol.request import Priority, Request
 from .._runtime.base import Runtime
-from .warnings import Warnings
+from .warnings import Backlog, Warnings
 
 # Keeps many requests, each with its own back-off, from adding up to a storm of connections.
 RECONNECT_PAUSE = 0.25
@@ -65,7 +65,7 @@ class Lane:
         self._topology = topology
         self._bounds = bounds
         self._batch_size = IN_FLIGHT // bounds.connections if bounds.pipelines else 1
-        self._warnings = warnings
+        self._backlog = Backlog(warnings)
         self._on_outcomes = on_outcomes
         self._queues: dict[Priority, deque[Request]] = {each: deque() for each in Priority}
         self._idle = idle
@@ -291,8 +291,8 @@ class Lane:
                 if request.is_wanted(now):
                     request.sent = now
                     batch.append(request)
-                    if request.lease_ms and not self._bounds.pipelines:
-                        self._warnings.note_renewal(now - request.queued, request.lease_ms / 1000)
+                    if request.lease_ms:
+                        self._backlog.note_renewal(request.queued, now, request.lease_ms / 1000)
         return batch
 
     def _take_all(self) -> list[Request]:

@@ -32,13 +32,12 @@ class Warnings:
     def end_outage(self) -> None:
         self._is_outage = False
 
-    def note_renewal(self, waited: float, ttl: float) -> None:
+    def note_late_renewal(self, waited: float, ttl: float) -> None:
         """Logs once, until renewals have been on time for a whole lease."""
-        if waited > ttl / 6:
-            now = self._runtime.now()
-            if now > self._behind_until:
-                self.add(BEHIND, waited, ttl)
-            self._behind_until = now + ttl
+        now = self._runtime.now()
+        if now > self._behind_until:
+            self.add(BEHIND, waited, ttl)
+        self._behind_until = now + ttl
 
     def add(self, message: str, *arguments: object) -> None:
         with self._runtime.mutex:
@@ -60,3 +59,26 @@ class Warnings:
             with self._runtime.allow_waiting():
                 for message, arguments in pending:
                     logger.warning(message, *arguments)
+
+
+class Backlog:
+    """Tells whether the renewals of one lane wait because there are too many of them.
+
+    A silent server or a paused process stops the queue once, and then it drains quickly. An
+    overloaded queue moves slowly all the time. So the longest standstill of a wait does not count.
+    """
+
+    def __init__(self, warnings: Warnings) -> None:
+        self._warnings = warnings
+        self._last_sent = -math.inf
+        # The start and end of the longest standstill that the latest renewal waited through.
+        self._standstill = -math.inf, -math.inf
+
+    def note_renewal(self, queued: float, sent: float, ttl: float) -> None:
+        start, end = self._standstill
+        start, latest_start = max(start, queued), max(self._last_sent, queued)
+        if sent - latest_start > end - start:
+            start, end = self._standstill = latest_start, sent
+        self._last_sent = sent
+        if sent - queued - (end - start) > ttl / 6:
+            self._warnings.note_late_renewal(sent - queued, ttl)
