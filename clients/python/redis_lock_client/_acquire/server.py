@@ -151,7 +151,7 @@ class ServerAcquisition(Acquisition):
         return None
 
     def _command(self, options: Command) -> Command:
-        return self._holder.acquire(self._id, self._settings.mode + options)
+        return self._holder.acquire(self._id, self._settings.options + options)
 
     async def _wait_for_notification(self, next_poll: float) -> None:
         until = min(next_poll, self._deadline)

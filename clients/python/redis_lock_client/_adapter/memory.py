@@ -22,6 +22,7 @@ UNSUPPORTED = "MemoryServer only keeps locks: {} needs a real server, or a clien
 MAX_OWNER = 512
 MAX_KEEP = 60.0
 MAX_LIMIT = 2**32 - 1
+MAX_PERMITS = 1000
 # The usual ones of the commands that a server does not guard: they block, or are not for scripts.
 UNGUARDABLE = frozenset(
     b"BLMOVE BLMPOP BLPOP BRPOP BRPOPLPUSH BZMPOP BZPOPMAX BZPOPMIN"
@@ -176,10 +177,16 @@ def _ask(owner: bytes, ttl: bytes, words: list[bytes]) -> Ask:
         if room:
             raise Refusal("ERR SHARED and LIMIT can't be given together")
         room = _number("LIMIT", options[b"LIMIT"], MAX_LIMIT)
+    permits = int(options.get(b"PERMITS", 1))
+    if b"PERMITS" in options and b"LIMIT" not in options:
+        raise Refusal("ERR PERMITS needs LIMIT")
+    if not 1 <= permits <= min(room or 1, MAX_PERMITS):
+        raise Refusal(f"ERR PERMITS must be from 1 to {MAX_PERMITS}, and at most LIMIT")
     keep = int(options[b"QUEUE"]) / 1000 if b"QUEUE" in options else None
     if keep and keep > MAX_KEEP:
         raise Refusal("ERR QUEUE is longer than lock.max-keep allows")
-    return Ask(options[b"REQID"], owner, _seconds(ttl), room, keep, options.get(b"NOTIFY", b""))
+    channel = options.get(b"NOTIFY", b"")
+    return Ask(options[b"REQID"], owner, _seconds(ttl), room, keep, channel, permits)
 
 
 def _seconds(ttl: bytes) -> float:

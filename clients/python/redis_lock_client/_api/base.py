@@ -27,6 +27,7 @@ from .._protocol.settings import (
     check_limit,
     check_milliseconds,
     check_name,
+    check_permits,
     check_try_wait,
     check_wait,
     limit_hold,
@@ -58,6 +59,7 @@ class BaseLock:
         owner: str | bytes | None = None,
         shared: bool = False,
         limit: int | None = None,
+        permits: int = 1,
         renew: bool = True,
         hold_at_least: float | timedelta = 0,
         hold_at_most: float | timedelta | None = None,
@@ -68,6 +70,8 @@ class BaseLock:
             client.library(self._runtime.is_async)
             if limit is not None:
                 raise ValueError("a quorum cannot keep a limit: two majorities can each see room")
+            if permits != 1:
+                raise ValueError("a quorum has no permits, because it cannot keep a limit")
         elif not isinstance(client, SessionSource):
             library_of(client, self._runtime.is_async)
         # Programs make a lock object for each use, so defaults skip their checks.
@@ -91,6 +95,8 @@ class BaseLock:
             is_default_ttl=ttl is DEFAULT_TTL,
             failover_timeout=check_failover_timeout(failover_timeout),
         )
+        if permits != 1:
+            self._settings.permits = check_permits(permits, self._settings.limit)
         if hold_at_most is not None:
             limit_hold(self._settings, hold_at_most)
         self._holds = (Holds if self._key_function is None else NoHolds)(

@@ -123,6 +123,7 @@ class Entry:
                 raise self._error
             self._waiters.add(acquisition)
             hold = Hold(await acquisition.run(), owner, self._caller, self._is_block)
+            hold.lease.permits = settings.permits
             if not self._holds.add(hold):
                 await acquisition.abandon()
                 return None

@@ -3,6 +3,7 @@
 import weakref
 from contextvars import ContextVar
 
+from .._errors import LockError
 from .._lease.inspection import is_visible
 from .._lease.lease import Lease
 from .._protocol.commands import Command
@@ -38,5 +39,11 @@ async def find(runner: object, session: Session, settings: Settings) -> Lease | 
             continue
         # Under another tenant's prefix, the same name is another lock.
         if not session.may_change_keys or not lease.is_held or await is_visible(lease):
+            if mode and settings.permits > lease.permits:
+                lease.check()
+                raise LockError(
+                    f"{settings.key!r} cannot be re-entered with {settings.permits} permits: this"
+                    f" thread or task holds {lease.permits}, so ask for all in the outermost lock"
+                )
             return lease
     return None

@@ -44,20 +44,23 @@ class Scope:
 
     def owner_for(self, key: bytes, settings: Settings) -> Owner:
         if key in self.blocks and (same_lock := self._owners_of(key)):
-            owner, is_share = same_lock[0]
-            has_room = settings.limit is None or len(same_lock) < settings.limit
+            owner, is_share, _ = same_lock[0]
+            needed = settings.permits + sum(permits for _, _, permits in same_lock)
+            has_room = settings.limit is None or needed <= settings.limit
             # One more share is no deadlock, but an owner can have only one.
             return Owner() if is_share and settings.mode and has_room else owner
         if not self.owner.is_reusable:
             self.owner = Owner()
         return self.owner
 
-    def _owners_of(self, key: bytes) -> list[tuple[Owner, bool]]:
-        # A signal can keep a block from being removed.
-        blocks = [
-            each for each in self.blocks.get(key, []) if (lease := each.lease()) and lease.holds
+    def _owners_of(self, key: bytes) -> list[tuple[Owner, bool, int]]:
+        """The owner, `may_be_share` and permits of each open block for this key."""
+        # A signal can leave a block in the list after its release, so ask the lease.
+        return [
+            (block.owner, block.may_be_share, lease.permits)
+            for block in self.blocks.get(key, [])
+            if block.owner and (lease := block.lease()) and lease.holds
         ]
-        return [(block.owner, block.may_be_share) for block in blocks if block.owner]
 
     def has_hidden_deadlock(self, session: Session, owner: Owner, settings: Settings) -> bool:
         """Whether a new block would wait for an open one, without the server finding out."""

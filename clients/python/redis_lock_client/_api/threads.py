@@ -41,7 +41,8 @@ class Lock(BaseLock):
         def sell(item, count=1): ...
 
     `shared` holds the lock together with other readers; writers leave it out. `limit` is how many
-    can hold the lock at once, as with a semaphore. Use the same number everywhere.
+    can hold the lock at once, as with a semaphore. Use the same number everywhere. `permits`
+    takes several of those places at once, all or none.
 
     The lease is renewed in the background. After a loss `check` raises `LockLost`, and so does the
     end of the `with`. With `renew=False` the lease is fixed, and the lock is lost after `ttl`.

@@ -31,6 +31,8 @@ class State(enum.Enum):
 
 class Lease:
     watch: Watch | None = None
+    # How many permits of a semaphore were asked for. A handle does not carry this number.
+    permits = 1
 
     def __init__(self, session: Session, holder: Holder, token: int, term: Term) -> None:
         self.session = session

@@ -73,6 +73,8 @@ def explain(error: Exception) -> Exception:
             advice = "give the lock a MemoryServer itself, not its data or a client derived from it"
             text += f" (in a test, {advice})"
         return type(error)(text)
+    if str(error) == "unknown option 'PERMITS'":
+        return type(error)(f"{error}: for permits, upgrade the redis-lock module to 0.1.7 or later")
     # The error of a connection is shared by its requests, whose tracebacks would add up.
     return error.with_traceback(None)
 

@@ -28,6 +28,7 @@ class Settings:
     owner: Name | None = None
     shared: bool = False
     limit: int | None = None
+    permits: int = 1
     renew: bool = True
     hold_ms: int = 0
     # The maximum hold. `ttl_ms` is no longer than this.
@@ -51,6 +52,11 @@ class Settings:
         """The options of LOCK.ACQUIRE that share the lock: none for an exclusive one."""
         shared = (b"SHARED",) if self.shared else ()
         return shared if self.limit is None else (*shared, b"LIMIT", self.limit)
+
+    @property
+    def options(self) -> Command:
+        """`mode`, and PERMITS for several permits only: modules before 0.1.7 refuse that option."""
+        return self.mode if self.permits == 1 else (*self.mode, b"PERMITS", self.permits)
 
 
 def check_name(setting: str, value: object) -> Name:
@@ -125,6 +131,19 @@ def check_limit(value: object) -> int | None:
     if limit < 1:
         raise ValueError(f"limit must be at least 1 holder, not {value!r}")
     return limit
+
+
+def check_permits(value: object, limit: int | None) -> int:
+    if not str(value).removeprefix("-").isdecimal():
+        raise TypeError(f"permits must be a whole number, not {value!r}")
+    permits = int(str(value))
+    if permits < 1:
+        raise ValueError(f"permits must be at least 1, not {value!r}")
+    if permits > 1 and limit is None:
+        raise ValueError(f"permits={permits} needs a limit, the number of permits in all")
+    if limit is not None and permits > limit:
+        raise ValueError(f"permits must be at most the limit of {limit}, not {value!r}")
+    return permits
 
 
 def _seconds(setting: str, value: object) -> float:

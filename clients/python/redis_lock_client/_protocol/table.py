@@ -23,11 +23,12 @@ class Ask:
     id: bytes
     owner: bytes
     ttl: float
-    # How many may hold the lock at once, or None if the lock is to be exclusive.
+    # The most permits in use at once: infinite for SHARED, and None for an exclusive lock.
     room: float | None = None
     # None without QUEUE.
     keep: float | None = None
     channel: bytes = b""
+    permits: int = 1
 
 
 @dataclass
@@ -51,7 +52,8 @@ class Row:
         return any(share.ask.room for share in self.shares.values())
 
     def admits(self, ask: Ask) -> bool:
-        has_room = self.is_shared and len(self.shares) < (ask.room or 0)
+        taken = sum(share.ask.permits for share in self.shares.values())
+        has_room = self.is_shared and taken + ask.permits <= (ask.room or 0)
         return not self.shares or (has_room and ask.owner not in self.shares)
 
     def blockers_of(self, ask: Ask) -> list[bytes]:
@@ -132,9 +134,11 @@ class Table:
         return sorted(key for key in list(self._rows) if self.row(key, now).shares)
 
     def next_hand_over(self, now: float) -> float:
-        """Serves all queues, and returns when the next lease ends that somebody waits for."""
+        """Serves all queues, and returns the next time at which an expiry may let a waiter in."""
         rows = [self.row(key, now) for key, row in list(self._rows.items()) if row.queue]
-        ends = (share.end for row in rows if row.queue for share in row.shares.values())
+        ends = [share.end for row in rows if row.queue for share in row.shares.values()]
+        # A request for few permits may wait only for the place of a larger one.
+        ends += [end for row in rows for _, end in itertools.islice(row.queue.values(), 1)]
         return min(ends, default=math.inf)
 
     def _grant(self, row: Row, ask: Ask, end: float) -> int:

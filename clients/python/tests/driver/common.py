@@ -109,9 +109,8 @@ def result_of_work(request):
 def settings_of(request):
     names = "ttl", "wait", "keep", "hold_at_least", "hold_at_most", "failover_timeout"
     times = [name for name in names if request.get(name) is not None]
-    others = {
-        name: request[name] for name in ("shared", "limit", "renew", "reentrant") if name in request
-    }
+    plain = "shared", "limit", "permits", "renew", "reentrant"
+    others = {name: request[name] for name in plain if name in request}
     return {name: request[name] / 1000 for name in times} | others
 
 
