@@ -1,4 +1,7 @@
-"""The package's exceptions and its logger. Pickles name this module, so it cannot move."""
+"""The package's exceptions and its logger.
+
+Pickled exceptions contain this module's name, so the module must not be renamed.
+"""
 
 import logging
 
@@ -6,19 +9,22 @@ logger = logging.getLogger("redis_lock_client")
 
 
 class LockError(Exception):
-    """A lock was not granted, or not kept. A server out of reach raises the errors of redis-py."""
+    """The base class of this package's errors.
+
+    An unreachable server raises the errors of redis-py instead.
+    """
 
 
 class LockBusy(LockError):
-    """The lock was not granted within the time that the caller would wait."""
+    """The lock was not granted within `wait`."""
 
 
 class LockLost(LockError):
-    """The lock was not held to the end, so somebody else may have worked at the same time."""
+    """The lock ended before its release, so another holder may have worked at the same time."""
 
 
 class LockClosed(LockError):
-    """The client was passed to `close` or `aclose`."""
+    """The lock cannot be acquired, because its client was passed to `close` or `aclose`."""
 
 
 class Deadlock(LockError):
@@ -26,8 +32,11 @@ class Deadlock(LockError):
 
 
 class TimedDeadlock(Deadlock, LockBusy):
-    """The deadlock of a caller with a time limit, which expects `LockBusy`."""
+    """A deadlock of a caller that set `wait`.
+
+    It is also a `LockBusy`, because such a caller expects that error.
+    """
 
 
 class QueueFull(LockError):
-    """As many requests wait already as the server allows."""
+    """The lock's queue already has as many waiters as the server allows."""

@@ -1,4 +1,7 @@
-"""What `inspect` returns. Pickles name this module, so it cannot move."""
+"""The results of `inspect`.
+
+Pickled results contain this module's name, so the module must not be renamed.
+"""
 
 from dataclasses import dataclass
 
@@ -11,11 +14,12 @@ class Grant:
 
     key: Name
     owner: str
-    # None for a lock of other software, and for a share over a quorum.
+    # The fencing token. It is None if other software wrote the key, and for a shared lock on a
+    # quorum.
     token: int | None
     # Seconds left, or None if the lock never expires.
     ttl: float | None
-    # How often the owner has acquired the lock, by the server's count.
+    # How many times the owner has acquired the lock without releasing it, as the server counts.
     holds: int = 1
 
 
@@ -28,5 +32,5 @@ class LockInfo:
     # Seconds until the lock is free, or None if it is free or never expires.
     ttl: float | None
     waiters: int
-    # At most 100.
+    # One grant for each holder. The server lists at most 100.
     grants: tuple[Grant, ...]

@@ -1,6 +1,7 @@
-"""The operations of redis-py's lock, whose token is the module's owner.
+"""The operations behind `RedisPyLock` and `AsyncRedisPyLock`.
 
-Programs pass that token to other objects and processes, so the server alone says who holds a lock.
+redis-py's token is sent as the module's owner. Programs pass that token to other objects and
+processes, so only the server knows who holds a lock.
 """
 
 import contextlib
@@ -31,30 +32,34 @@ from ._runtime.base import Runtime
 from ._transport.calls import call
 from ._transport.session import Session, server_session_of
 
-# About three seconds of refused connections.
+# An acquisition gives up after this many failures, which takes about three seconds if connections
+# are refused.
 MAX_FAILURES = 8
 
-# An attribute beside the token: its owner, and the last known end of its lease.
+# The name of an attribute on `lock.local`. It stores the owner and the last known end of its lease.
 _LEASE_END = "_redis_lock_lease_end"
 
 _BASES = redis.lock.Lock, redis.asyncio.lock.Lock
-# By verb: redis-py's own scripts, whose effects the module's commands have.
+# The sources of redis-py's own Lua scripts, by operation. The module's commands have the same
+# effects.
 _SCRIPTS = {
     verb: [getattr(base, f"LUA_{verb.upper()}_SCRIPT") for base in _BASES]
     for verb in ("release", "extend", "reacquire")
 }
 
-# Locks without a timeout, by session, key and owner. They stay held when their object is dropped.
+# The leases of locks without a timeout, keyed by session, key and owner. This keeps them renewed
+# even if the lock object is dropped.
 _renewed: dict[tuple[Session, bytes, bytes], set[Lease]] = {}
 
 
 class _Acquisition(ServerAcquisition):
     def _takes_announced_grants(self) -> bool:
-        # A lock with a timeout is never renewed, so nothing would confirm the message.
+        # A grant that comes in a notification must be confirmed by a renewal, and a lock with a
+        # timeout is never renewed.
         return self._settings.renew
 
     def _note_failure(self, cause: Exception, failures: int) -> None:
-        # redis-py's lock does not wait for a server that is down.
+        # redis-py's own lock fails when the server is down, so this one gives up too.
         if failures >= MAX_FAILURES:
             self.fail(cause)
         else:
@@ -71,7 +76,7 @@ class Operations:
         self, sleep: float | None, blocking: bool | None, wait: float | None, token: Name | None
     ) -> bool:
         lock = self._lock
-        # Not only at the release, which would leave the lock held.
+        # Check the release script now. Refusing it only at the release would leave the lock held.
         _refuse_own_script(lock, "release")
         _warn_of_own_acquire(lock.__class__)
         owner = self._session.encode(
@@ -99,7 +104,8 @@ class Operations:
             try:
                 return await self._acquire(settings, owner, deadline, watch)
             except (Deadlock, QueueFull) as error:
-                # redis-py knows neither, and lets unrelated callers use one token.
+                # redis-py has neither error, and lets unrelated callers use the same token. So
+                # poll, as redis-py does.
                 if (left := deadline - self._session.runtime.now()) <= 0:
                     raise busy(settings) from error
                 await self._session.runtime.sleep(min(sleep, left))
@@ -115,12 +121,13 @@ class Operations:
         return self._seems_owned(self._session.encode(token))
 
     def _seems_owned(self, owner: bytes) -> bool:
-        """For a finalizer or signal handler that cannot wait for the server."""
+        """Answers `owned()` from local state, for a signal handler or finalizer that cannot wait."""
         session = self._session
         if leases := list(_renewed.get((session, session.encode(self._key), owner), ())):
             return any(lease.seems_held for lease in leases)
         known_owner, end = getattr(self._lock.local, _LEASE_END, (None, 0.0))
-        # No end is known for a token that the program has copied from another object.
+        # If the program has copied the token from another object, no end is known. Assume that it
+        # is held.
         return known_owner != owner or session.runtime.now() < end
 
     def _note_end(self, owner: bytes, end: float) -> None:
@@ -129,7 +136,7 @@ class Operations:
         self._store_end(owner, end)
 
     def _store_end(self, owner: bytes, end: float) -> None:
-        # A program may have replaced `local` with an object that takes only a token.
+        # A program may have replaced `local` with an object that accepts no attribute but `token`.
         with contextlib.suppress(AttributeError):
             setattr(self._lock.local, _LEASE_END, (owner, end))
 
@@ -137,7 +144,8 @@ class Operations:
         _refuse_own_script(self._lock, "release")
         session, holder = self._session, self._session.holder(self._key, token)
         if not session.can_wait() and not session.can_send_in_place():
-            # Only the caller's thread can tell the database of a client that is not thread-safe.
+            # If the client is not thread-safe, another thread cannot find out which database it has
+            # selected.
             may_defer = not session.borrowed or session.borrowed.is_thread_safe
             if may_defer and session.runtime.defer(lambda: self._release_unattended(holder)):
                 return
@@ -152,7 +160,8 @@ class Operations:
 
     async def _release(self, holder: Holder) -> None:
         watch = None
-        # With several, as under different prefixes, the next renewal shows which one has ended.
+        # Several leases can have the same key and owner, as under different prefixes. Then stop
+        # none: the next renewal shows which one was released.
         match list(_renewed.get((self._session, holder.key, holder.owner), ())):
             case [lease]:
                 lease.stop()
@@ -208,7 +217,7 @@ class Operations:
         try:
             waiters.add(acquisition)
             lease = await acquisition.run()
-            # A renewed lease is known only while it is in `_renewed`.
+            # Store no end for a renewed lease: it counts as held only while it is in `_renewed`.
             self._store_end(owner, 0.0 if settings.renew else lease.term.end)
             if watch:
                 lease.report_to(watch)
@@ -257,15 +266,21 @@ class Operations:
     def _not_owned(self, verb: str) -> Exception:
         kind: Any = LockNotOwnedError
         error: Exception = kind(f"Cannot {verb} a lock that's no longer owned")
-        # The constructor of redis-py 5.0 does not take the name.
+        # Set the attribute directly, because the constructor in redis-py 5.0 does not accept
+        # `lock_name`.
         vars(error)["lock_name"] = self._lock.name
         return error
 
 
 def _refuse_own_script(lock: Any, verb: str) -> None:
-    """A script cannot read the module's value, and skipping it could give another lease."""
+    """Raises `NotImplementedError` if the application has replaced one of redis-py's Lua scripts.
+
+    A script cannot read the module's value, and ignoring the script could give a different lease
+    than the application expects.
+    """
     name, source = f"lua_{verb}", f"LUA_{verb.upper()}_SCRIPT"
-    # Any use of redis-py's class leaves its own scripts there for subclasses to inherit.
+    # redis-py stores its own scripts on its class at first use, and subclasses inherit them. Those
+    # are not replacements.
     script = getattr(lock, name)
     if script is not None and getattr(script, "script", None) not in _SCRIPTS[verb]:
         replaced = name

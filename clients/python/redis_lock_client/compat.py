@@ -37,13 +37,14 @@ def _taking_token(local: Any) -> Iterator[bytes]:
 
 
 class RedisPyLock(redis.lock.Lock):
-    """`redis.lock.Lock` with a fair queue."""
+    """A `redis.lock.Lock` whose waiters get the lock in order of arrival, without polling."""
 
-    # The lease, in seconds, that is renewed for a lock without a `timeout`.
+    # A lock without a `timeout` gets a lease of this many seconds, which is renewed until the
+    # release.
     renewed_ttl: float = DEFAULT_TTL
 
     def register_scripts(self) -> None:
-        """There are none."""
+        """Does nothing, because this class uses the module's commands instead of Lua scripts."""
 
     def acquire(
         self,
@@ -81,12 +82,12 @@ class RedisPyLock(redis.lock.Lock):
 
 
 class AsyncRedisPyLock(redis.asyncio.lock.Lock):
-    """`redis.asyncio.lock.Lock` with a fair queue."""
+    """A `redis.asyncio.lock.Lock` whose waiters get the lock in order of arrival, without polling."""
 
     renewed_ttl: float = RedisPyLock.renewed_ttl
 
     def register_scripts(self) -> None:
-        """There are none."""
+        """Does nothing, because this class uses the module's commands instead of Lua scripts."""
 
     async def acquire(
         self,

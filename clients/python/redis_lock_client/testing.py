@@ -1,4 +1,4 @@
-"""Locks in memory, for the tests of code that locks."""
+"""An in-memory lock server, for testing code that takes locks."""
 
 import math
 import os
@@ -21,12 +21,13 @@ from ._transport.subscriber import Subscriber
 
 __all__ = ["MemoryServer"]
 
-# How long a thread waits for its next job: the test may be over.
+# How many seconds an idle worker thread waits for a job. It is short, so that threads end soon
+# after a test.
 _WORKER_IDLE = 0.05
 
 
 if TYPE_CHECKING:
-    # Lets a `MemoryServer` be passed where a program has annotated its own class of client.
+    # Inheriting from `Any` makes type checkers accept a `MemoryServer` for any class of client.
     _AnyClient: Any
 else:
     _AnyClient = object
@@ -50,7 +51,10 @@ class MemoryServer(SessionSource, _AnyClient):  # type: ignore[misc]
         self._sessions = weakref.WeakValueDictionary()
 
     def occupy(self, key: str | bytes) -> None:
-        """Lets somebody else hold the key until `revoke`. Raises `ValueError` if it is held."""
+        """Makes a simulated other process hold the key until `revoke`.
+
+        Raises `ValueError` if the key is held already.
+        """
         ask = Ask(random_id().encode(), b"somebody-else", math.inf)
         with self._memory.mutex:
             if not self._memory.table.acquire(_bytes_of(key), ask, Runtime.now()):
@@ -65,18 +69,25 @@ class MemoryServer(SessionSource, _AnyClient):  # type: ignore[misc]
         self._holders.tell(tokens)
 
     def set_reachable(self, reachable: bool) -> None:
-        """While false, each request fails as if its connection were refused, and leases expire."""
+        """Starts an outage with False, and ends it with True.
+
+        During an outage each request fails as if its connection were refused, and leases expire.
+        """
         self._memory.is_reachable = check_flag("reachable", reachable)
 
     def held_keys(self) -> list[str]:
-        """The keys that anybody holds now, sorted."""
+        """Returns the keys that are held now, sorted."""
         with self._memory.mutex:
             return [text_of(key) for key in self._memory.table.held_keys(Runtime.now())]
 
     def lock(
         self, name: str | bytes, *arguments: Any, lock_class: Any = None, **options: Any
     ) -> Any:
-        """`client.lock()`, for the classes of `redis_lock_client.compat`."""
+        """Like `client.lock()`.
+
+        A `lock_class` from `redis_lock_client.compat` locks on this server, and any other call goes
+        to `data`.
+        """
         if hasattr(lock_class, "renewed_ttl"):
             return lock_class(self, name, *arguments, **options)
         data = self._data("lock() without a lock_class of compat")
@@ -87,12 +98,12 @@ class MemoryServer(SessionSource, _AnyClient):  # type: ignore[misc]
         return self._memory.pass_on(*args, **options)
 
     def __getattr__(self, name: str) -> Any:
-        # A copy looks for private names before it has any state.
+        # `copy` and `pickle` look up private names before `_memory` exists, which would recurse.
         if name.startswith("_") or self._memory.data is None:
             raise AttributeError(UNSUPPORTED.format(f"{name}()"))
         return getattr(self._memory.data, name)
 
-    # Python looks for special methods in the class alone.
+    # Python does not call `__getattr__` for special methods, so these forward to `data` explicitly.
 
     def __getitem__(self, key: str | bytes) -> Any:
         return self._data("[key]")[key]
@@ -134,7 +145,8 @@ class MemoryServer(SessionSource, _AnyClient):  # type: ignore[misc]
             return session
 
 
-# By process and domain. A test may leave a lock held, so all tests use the same threads.
+# Keyed by process id and `Runtime.domain()`. All servers share a runtime, so that tests which leave
+# locks held do not each leave threads behind.
 _runtimes: dict[Hashable, Runtime] = {}
 
 
@@ -154,11 +166,13 @@ class _MemorySession(ServerSession):
         return super().can_wait() and not self._memory.mutex._is_owned()  # type: ignore[attr-defined]
 
     def _plan_sweep(self) -> None:
-        """These connections need no closing, and the timer would keep a thread."""
+        """Does nothing: in-memory connections need no closing, and a timer would keep a thread
+        alive.
+        """
 
 
 class _BriefSubscriber(Subscriber):
-    """Gives its thread back as soon as nobody waits."""
+    """A subscriber that stops as soon as nobody waits, so that its thread can end."""
 
     def __init__(self, session: ServerSession, topology: MemoryTopology, memory: Memory) -> None:
         super().__init__(session.runtime, topology, session.transport)
@@ -173,7 +187,10 @@ class _BriefSubscriber(Subscriber):
 
 
 class _Holders:
-    """Tells leases of a loss at once. With a real server they find out at their next renewal."""
+    """Notifies leases at once when they are revoked.
+
+    With a real server they find out at their next renewal.
+    """
 
     def __init__(self, memory: Memory) -> None:
         self._mutex = memory.mutex
@@ -183,7 +200,7 @@ class _Holders:
     def add(self, lease: Lease) -> None:
         with self._mutex:
             self._leases.add(lease)
-            # The grant was still on its way.
+            # `revoke` may have run between the grant and the creation of this lease.
             is_revoked = lease.token in self._revoked
         if is_revoked:
             lease.note_gone()
@@ -194,13 +211,18 @@ class _Holders:
             self._revoked.update(tokens)
             leases = [lease for lease in self._leases if lease.token in tokens]
         for lease in leases:
-            # An event loop on another thread tells its work only in its next turn.
+            # Mark the lease as gone now. If its event loop is on another thread, `lose` runs only
+            # later.
             lease.note_gone()
             lease.session.runtime.call_from_any_thread(lease.lose)
 
 
 class _WatchedScheduler(Scheduler):
-    """Shows each lease to the holders, and keeps no thread for a lease that has ended."""
+    """A scheduler that registers each lease with `_Holders`, and cancels the timers of ended
+    leases.
+
+    A timer that is left over would keep a thread alive.
+    """
 
     def __init__(self, session: ServerSession, holders: _Holders) -> None:
         super().__init__(session.runtime, session.warnings)
@@ -218,7 +240,8 @@ class _WatchedScheduler(Scheduler):
         with self._runtime.mutex:
             super().remove(lease, due)
             if isinstance(self._runtime, ThreadRuntime) and not self._groups.get(due):
-                # The group first: if a signal left it without its timer, a lease could join it.
+                # Remove the group before its timer. In the other order a signal could leave a group
+                # without a timer, and a lease that joined it would never be renewed.
                 self._groups.pop(due, None)
                 if timer := self._timers.pop(due, None):
                     self._runtime.cancel_call(timer)

@@ -1,1 +1,1 @@
-"""One call's wait for a lock: on a server, or over a quorum."""
+"""Acquires a lock, on one server or over a quorum, and waits for it if necessary."""

@@ -1,4 +1,4 @@
-"""One call's wait for a lock. It yields a lease, or leaves nothing behind on the server."""
+"""The base class of an acquisition, which either returns a lease or cleans up on the server."""
 
 import dataclasses
 import math
@@ -17,16 +17,19 @@ from .._runtime.allowance import Allowance
 from .._transport.session import Session
 
 TOO_SLOW = "the lease expired before the reply arrived; raise ttl"
-# One failure may be no more than a connection that was closed while idle.
+# This many failures in a row are logged as an outage. A single one may just be a connection that
+# was closed while idle.
 FAILURES_OF_AN_OUTAGE = 2
 
 
 class Acquisition(ABC):
     def __init__(self, session: Session, settings: Settings, owner: Name, deadline: float) -> None:
         self.session = session
-        # Whether the server has nothing of this call that the caller does not know about.
+        # True once the caller has its lease, or this call has left nothing on the server that could
+        # obstruct its owner.
         self.is_settled = False
-        # Whether the caller's client has been closed, even after this call has ended.
+        # Returns whether the caller's client has been closed. Background releases use it after this
+        # call has ended.
         self.is_client_closed: Callable[[], bool] = lambda: False
         self._settings = settings
         ttl_ms = settings.ttl_ms
@@ -43,11 +46,17 @@ class Acquisition(ABC):
 
     @abstractmethod
     async def run(self) -> Lease:
-        """After an exception the caller has to call `abandon`."""
+        """Waits for the lock and returns its lease.
+
+        If this raises, the caller must call `abandon`.
+        """
 
     @abstractmethod
     async def abandon(self) -> None:
-        """Gives up the place or the grant, in the background if that takes long."""
+        """Leaves the queue, or releases the grant.
+
+        If that takes long, it goes on in the background.
+        """
 
     def close(self) -> None:
         self.fail(closed(self._settings))
@@ -57,7 +66,9 @@ class Acquisition(ABC):
         self._event.set()
 
     async def _linger(self, is_done: Callable[[], bool]) -> None:
-        """Waits briefly for the cleanup: the program may end at once, and the background too."""
+        """Waits briefly for the clean-up, because the program may exit before background work is
+        done.
+        """
         until = min(self.session.runtime.now() + CANCELLATION_GRACE, self._grace.end)
         while not is_done() and (left := until - self.session.runtime.now()) > 0:
             await self._event.wait(left)
@@ -75,7 +86,11 @@ class Acquisition(ABC):
     async def _running_lease(
         self, token: int, sent: float, granted_ms: int, restarts: bool = False
     ) -> Lease | None:
-        """The lease of a grant, started anew if the reply was late. None if it has ended."""
+        """Returns the lease for a grant, or None if it has already expired.
+
+        The lease is renewed first if `restarts` is set, or if the reply took over a third of the
+        ttl.
+        """
         holder, term = self._holder, self._new_term()
         if restarts or self.session.runtime.now() > sent + holder.ttl / 3:
             until = self.session.runtime.now() + holder.ttl
@@ -93,7 +108,9 @@ class Acquisition(ABC):
         )
 
     async def _send(self, command: Command, priority: Priority, until: float = math.inf) -> Request:
-        """Returns when the request has its reply, at `until`, or when the grace is over."""
+        """Sends a request and waits for its reply, at most until `until` or the end of the grace
+        period.
+        """
         self._check_open()
         request = Request(self._holder, command, priority, until, lambda _: self._event.set())
         request.on_failure = self._note_failure
@@ -116,7 +133,10 @@ class Acquisition(ABC):
         return min(until, self._grace.end) - self.session.runtime.now()
 
     def _follow_limit(self, reply: object) -> bool:
-        """Returns whether the reply refuses the ttl, and the next request has a shorter one."""
+        """Lowers the ttl for the next request if this reply refuses it as too long.
+
+        Returns whether it did.
+        """
         settings, holder = self._settings, self._holder
         if not isinstance(reply, Exception) or not settings.follows_limit:
             return False
@@ -125,7 +145,7 @@ class Acquisition(ABC):
         return bool(ttl_ms)
 
     def _end_request(self) -> None:
-        # Under the mutex, a request is either marked as sent or never will be.
+        # Workers mark a request as sent under the mutex. So after this block, `sent` is final.
         with self.session.runtime.mutex:
             if self._request:
                 self._request.cancel()
@@ -133,7 +153,10 @@ class Acquisition(ABC):
                 self._request = None
 
     async def _pause(self, seconds: float) -> None:
-        """May return early."""
+        """Waits for up to `seconds`, or until woken.
+
+        Raises if the call has been closed or failed.
+        """
         await self._grace.wait(self._event, seconds)
         self._check_open()
 
@@ -154,7 +177,9 @@ class Acquisition(ABC):
         return error
 
     def _note_cause(self, error: Exception) -> Exception:
-        """Returns the most telling of the errors since the last reply."""
+        """Records a failure, and returns the best cause since the last reply: a timeout never
+        replaces another kind of error.
+        """
         is_timeout = self.session.library.is_timeout
         if not self._cause or is_timeout(self._cause) or not is_timeout(error):
             self._cause = error
@@ -165,7 +190,8 @@ class Acquisition(ABC):
         self.session.warnings.end_outage()
 
     def _note_failure(self, cause: Exception, failures: int) -> None:
-        # A caller whose time is over gets the cause as its error.
+        # Do not log if the call is about to end, because its caller then gets the cause as an
+        # exception.
         if failures >= FAILURES_OF_AN_OUTAGE and self._time_left() > GRACE:
             self.session.warnings.begin_outage(cause)
 

@@ -1,4 +1,7 @@
-"""One call's wait over a quorum: first in the local queue, then at a coordinator."""
+"""Acquires a lock over a quorum.
+
+A call waits in this process's queue first, and then at a coordinator.
+"""
 
 import math
 
@@ -15,9 +18,11 @@ from .acquisition import Acquisition, busy
 from .quorum_attempt import Attempt
 
 PROBE_INTERVAL = 1.0
-# Bounds what a call keeps through a long outage. Older attempts are released in the background.
+# Limits how many unanswered attempts a call remembers during a long outage. Older ones are still
+# released in the background.
 MAX_UNANSWERED = 32
-# Longer waits are sent as "for ever", and ended by the caller's own clock.
+# A wait of more seconds than this is sent as `BLOCK 0`, which has no timeout. The caller then
+# enforces the deadline.
 MAX_BLOCK = 2**31 / 1000
 
 
@@ -30,7 +35,7 @@ class QuorumAcquisition(Acquisition):
         super().__init__(session, settings, owner, deadline)
         self._owner = self._holder.owner
         self._attempt: Attempt | None = None
-        # The last attempts that may hold the lock although they failed.
+        # The latest attempts that got no answer, and so may have been granted the lock.
         self._unanswered: list[Attempt] = []
         self._queue = LocalQueue(session.runtime, session.transport)
 
@@ -49,13 +54,14 @@ class QuorumAcquisition(Acquisition):
             self._leave_queue()
 
     async def abandon(self) -> None:
-        # Again, since a signal may have interrupted the end of `run`.
+        # `run` leaves the queue too, but a signal may have interrupted that.
         self._leave_queue()
         self._end_request()
         if attempt := self._attempt:
             attempt.abandon()
             await self._linger(lambda: attempt.is_undone)
-        # No other acquisition has this owner, so what is left gets in nobody's way here.
+        # Each attempt has a unique owner, so a leftover grant cannot cause a false deadlock for a
+        # later call.
         self.is_settled = True
 
     def _leave_queue(self) -> None:
@@ -111,7 +117,10 @@ class QuorumAcquisition(Acquisition):
             self._unanswered = [*self._unanswered[-MAX_UNANSWERED:], attempt]
 
     async def _undo_unanswered(self) -> None:
-        """Releases what this call's own attempts may hold. Raises if that fails or is too slow."""
+        """Releases any lock that this call's unanswered attempts were granted.
+
+        Raises if a release is refused, or the call's time runs out.
+        """
         attempts, self._unanswered = self._unanswered, []
         for attempt, release in [(attempt, attempt.release()) for attempt in attempts]:
             while not release.has_reply and (left := self._time_left(release.expires)) > 0:
@@ -128,7 +137,10 @@ class QuorumAcquisition(Acquisition):
     async def _make_attempt(
         self, queue: LocalQueue, blocks: bool, failures: int
     ) -> tuple[Attempt, object]:
-        """Returns the reply, or why there is none."""
+        """Sends one attempt.
+
+        Returns it with its reply, or with the error that explains why there is none.
+        """
         self._check_open()
         session, settings, coordinators = self.session, self._settings, self.session.transport
         owner = b"%s:%s" % (self._owner, random_id().encode())
@@ -153,7 +165,9 @@ class QuorumAcquisition(Acquisition):
         return attempt, request.reply
 
     def _share_of_time(self, failures: int) -> float | None:
-        """The timeout of an attempt that has to leave time for the coordinators after it."""
+        """Returns a shorter timeout that leaves time for the untried coordinators, or None for the
+        default.
+        """
         count = self.session.transport.count
         untried = count - failures % count
         share = self._time_left() / untried
@@ -166,7 +180,10 @@ class QuorumAcquisition(Acquisition):
     async def _recover(
         self, queue: LocalQueue, attempt: Attempt, error: Exception, failures: int
     ) -> None:
-        """Prepares for the next coordinator, or raises."""
+        """Handles a failed attempt: moves to the next coordinator and backs off.
+
+        Raises if the error is permanent or the time is over.
+        """
         library, coordinators = self.session.library, self.session.transport
         if not library.is_transient(error):
             raise explain(error)
@@ -177,7 +194,8 @@ class QuorumAcquisition(Acquisition):
         queue.is_contended = False
         self._note_failure(cause, failures // coordinators.count)
         now = self.session.runtime.now()
-        # Each coordinator is tried once. More rounds after the wait need a `failover_timeout`.
+        # Each coordinator is tried once even after the wait has ended. Further rounds need a
+        # `failover_timeout`.
         goes_on = failures < coordinators.count or self._settings.grace > GRACE
         until = now + coordinators.retry_pause(failures)
         if now >= (self._grace.end if goes_on else self._deadline):
@@ -190,7 +208,8 @@ class QuorumAcquisition(Acquisition):
     async def _accept(self, request: Request, has_blocked: bool) -> Lease | None:
         match request.reply:
             case [int(token), int(validity_ms)] if token > 0:
-                # The time in the queue must not count against a lease that is never renewed.
+                # A lease counts from when its request was sent. Restart a fixed lease, so that the
+                # time in the queue does not shorten it.
                 restarts = has_blocked and not self._settings.renew
                 return await self._running_lease(token, request.sent, validity_ms, restarts)
         raise LockError(f"unexpected reply to LOCK.QACQUIRE: {request.reply!r}")

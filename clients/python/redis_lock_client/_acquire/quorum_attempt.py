@@ -1,4 +1,8 @@
-"""One LOCK.QACQUIRE. It cannot be sent again, so it has an owner of its own to be undone by."""
+"""One LOCK.QACQUIRE request.
+
+The request is not safe to resend. Each attempt therefore has a unique owner, by which it can be
+released.
+"""
 
 import math
 from collections.abc import Callable
@@ -11,9 +15,10 @@ from .._protocol.request import Priority, Request
 from .._runtime.base import Event
 from .._transport.session import QuorumSession
 
-# After so many probes in a row that find nothing to wait for, the blocked connection is dead.
+# If this many probes in a row find the lock free or held by this attempt, the blocked connection is
+# considered dead.
 IDLE_PROBES = 3
-# How long a probe may wait behind those of other keys.
+# How many seconds a probe may wait behind the probes for other keys.
 PROBE_EXPIRY = 5.0
 
 
@@ -31,7 +36,7 @@ class Attempt:
             holder, command, Priority.ACQUIRE, math.inf, self._on_reply, is_single=True
         )
         self.coordinator = session.transport.current
-        # Why no reply is to be expected any more.
+        # The error that shows that no reply will come, once there is one.
         self.failure: Exception | None = None
         self._session = session
         self._holder = holder
@@ -49,7 +54,9 @@ class Attempt:
             return not release or (release.has_reply and self.request.has_reply)
 
     def probe(self) -> None:
-        """Tests the coordinator, since a blocked connection is silent whether it lives or not."""
+        """Checks the coordinator with LOCK.QINFO, because a blocked connection is silent even if it
+        is dead.
+        """
         if not self._probe or not self._probe.is_wanted(self._session.runtime.now()):
             holder, until = self._holder, self._session.runtime.now() + PROBE_EXPIRY
             self._probe = Request(
@@ -58,7 +65,10 @@ class Attempt:
             self._session.transport.send_to(self.coordinator, self._probe)
 
     def abandon(self) -> None:
-        """Releases, in the background, whatever the request has been or will be granted."""
+        """Gives up the attempt.
+
+        Any lock that it was or will be granted is released in the background.
+        """
         with self._session.runtime.mutex:
             if self._is_abandoned:
                 return
@@ -102,7 +112,8 @@ class Attempt:
         # The first release may have overtaken the request.
         self.release()
         is_answered = self.request.has_reply and not isinstance(self.request.reply, Exception)
-        # After a cancellation, only the first release shows whether the coordinator is healthy.
+        # If the attempt was cancelled, only the result of the first release shows whether the
+        # coordinator is healthy.
         is_healthy = not has_failed and first.has_reply and not first.failures
         if self.may_hold and not is_answered and not is_healthy:
             self._session.abandoned.add(self._holder, self._is_client_closed)

@@ -1,4 +1,4 @@
-"""One call's wait for a lock in a server's queue."""
+"""Acquires a lock on one server or cluster, and waits in the server's queue if necessary."""
 
 import contextlib
 import math
@@ -17,7 +17,8 @@ from .acquisition import Acquisition, busy
 
 class ServerAcquisition(Acquisition):
     session: ServerSession
-    # None until the call is queued, and infinite after the check.
+    # When to check whether the key never expires. It is None until the call is queued, and infinite
+    # after the check.
     _check_key_at: float | None = None
 
     def __init__(
@@ -49,7 +50,11 @@ class ServerAcquisition(Acquisition):
         await self._linger(lambda: self.is_settled)
 
     async def _wait_for_grant(self) -> Lease | None:
-        """Returns None if the id is used up, by a grant that ended before it could be used."""
+        """Waits for the lock under the current request id.
+
+        Returns None if the server considers that id finished, as when its grant has already
+        expired. The caller then needs a new id.
+        """
         subscriber, keep_ms = self.session.subscriber, self._settings.keep_ms
         joins_queue = subscriber.is_running
         first_sent = self.session.runtime.now()
@@ -83,11 +88,15 @@ class ServerAcquisition(Acquisition):
         return keep / 3
 
     def _takes_announced_grants(self) -> bool:
-        # An unclaimed grant can be shorter than the minimum hold.
+        # A grant in a notification has a provisional lease, which can be shorter than the minimum
+        # hold.
         return not self._settings.hold_ms
 
     def _announced_lease(self, first_sent: float) -> Lease | None:
-        """The grant in the last notification, unless a third of its lease may have passed."""
+        """Returns a lease for the grant in the last notification.
+
+        Returns None if there is no such grant, or if less than two thirds of the ttl may be left.
+        """
         message, holder = self._message, self._holder
         if not message or not message.startswith(self._id.encode()):
             return None
@@ -119,8 +128,9 @@ class ServerAcquisition(Acquisition):
 
     async def _ask_finally(self) -> Request:
         priority = Priority.RELEASE if self._was_sent else Priority.ACQUIRE
-        # Only a request without QUEUE is told of a quiet time. But it does not void copies of
-        # itself that are still under way, and a borrowed client may send such copies unseen.
+        # Avoid `QUEUE 0` where possible, because only a request without QUEUE is told of a quiet
+        # time. But only `QUEUE 0` voids earlier copies of the request that are still in transit,
+        # and a borrowed client may resend without telling us.
         options = WITHDRAW if self._was_sent or self._holder.borrowed else ()
         while True:
             request = await self._send(self._command(options), priority)
@@ -131,7 +141,11 @@ class ServerAcquisition(Acquisition):
                 return request
 
     def _note_quiet(self, reply: object) -> None:
-        """Logs a "busy" without a holder: for each scheduled job, and once for those that poll."""
+        """Logs that a free lock was refused because of the server's quiet time.
+
+        A lock with a minimum hold or a failover timeout, as for a scheduled job, logs each time.
+        Other locks may be polling, and log once.
+        """
         warnings, settings = self.session.warnings, self._settings
         is_quiet = isinstance(reply, Exception) and code_of(reply) == "QUIET"
         was_quiet, warnings.is_quiet = warnings.is_quiet, is_quiet

@@ -1,4 +1,4 @@
-"""The acquisitions that are under way for a client, so that closing can end them."""
+"""Tracks a client's acquisitions in progress, so that `close` can end them."""
 
 import weakref
 
@@ -31,7 +31,8 @@ class Waiters:
         for acquisition in waiting:
             acquisition.close()
         if not session.can_wait():
-            # The waiters clean up by themselves, and the next sweeps close the connections.
+            # This is a signal handler or finalizer that cannot wait. The waiters clean up by
+            # themselves, and idle connections are closed later.
             return
         for acquisition in waiting:
             while not acquisition.is_settled and session.runtime.now() < deadline:
@@ -43,7 +44,8 @@ _waiters: weakref.WeakKeyDictionary[object, Waiters] = weakref.WeakKeyDictionary
 
 
 def waiters_of(client: object) -> Waiters:
-    """The clients of one pool count as one."""
-    # A `MemoryServer` would show the pool of its data, which others may share.
+    """Returns the waiters of a client. Clients with the same connection pool share them."""
+    # For a `MemoryServer`, `pool_of` would return the pool of its data client, which other servers
+    # may share.
     pool = client if isinstance(client, SessionSource) else pool_of(client)
     return _waiters.get(pool) or _waiters.setdefault(pool, Waiters())

@@ -1,1 +1,1 @@
-"""All that the package knows of redis-py, valkey-py and the tracers that wrap them."""
+"""The only layer that knows the details of redis-py, valkey-py and the tracers that wrap them."""

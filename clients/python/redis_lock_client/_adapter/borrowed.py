@@ -1,7 +1,7 @@
-"""Sends through the application's client, where that may change which key a command reaches.
+"""Sends requests through the application's client, if only that client knows the real key.
 
 A subclass or a patch can add a key prefix, and a client with a single connection can have selected
-another database. A connection of the package's own would lock the wrong key.
+another database. A connection of the package's own would then lock the wrong key.
 """
 
 import contextlib
@@ -28,7 +28,8 @@ class BorrowedClient:
     def __init__(self, runtime: Runtime, library: Library, client: Any, changes_keys: bool) -> None:
         self.may_change_keys = changes_keys
         pool, is_single = getattr(client, "connection_pool", None), _is_single(library, client)
-        # valkey-py, and redis-py before 5.3, let two threads take each other's replies.
+        # With a single connection, valkey-py and redis-py before 5.3 have no mutex, so two threads
+        # could read each other's replies.
         self.is_thread_safe: bool = (
             not is_single
             or runtime.is_async
@@ -38,38 +39,44 @@ class BorrowedClient:
         self.needs_callers_thread = not runtime.is_async and (
             changes_keys or not self.is_thread_safe
         )
-        # Equal for clients that take their connections from one place.
+        # Identifies the pool or single connection. Clients that share it also share the limit on
+        # requests.
         self.source = id(client if is_single or pool is None else pool)
         # How many requests the package may send at once.
         self.share: int = CONNECTIONS if is_single else MAX_BORROWED
         if pool is not None:
             self.share = min(self.share, pool.max_connections // 2)
-        # Where a `SpareConnection` last found a lock of this client.
+        # The database in which a `SpareConnection` last found a lock of this client.
         self.database: int | None = None
         self._has_one_connection = must_borrow(library, client)
         self._runtime = runtime
         self._library = library
         self._client = client
-        # The coroutines that use the client's only connection, each with its thread.
+        # Maps each coroutine that is using the client's only connection to the id of its thread.
         self._calls: dict[Any, int] = {}
 
     def is_interrupted(self) -> bool:
         """Whether this thread is in the middle of a request on the client's only connection."""
         here = threading.get_ident()
-        # An exception from a signal handler can leave a call listed, but not running.
+        # Check `cr_running`, because a signal handler's exception can leave a finished call in the
+        # table.
         return any(
             thread == here and call.cr_running for call, thread in self._calls.copy().items()
         )
 
     async def execute(self, request: Request, connection: Connection | None = None) -> Any:
-        """Returns an error reply, and raises all other errors."""
+        """Sends a request through the client.
+
+        An error reply is returned, and any other error is raised.
+        """
         # The prefix may come from a context variable, such as the caller's tenant.
         context = request.holder.context.copy()
         work = self._runtime.in_context(context, self._execute(request, connection))
         try:
             if self._has_one_connection:
                 self._calls[work] = threading.get_ident()
-                # A cancelled command disconnects it, and the application would lose its database.
+                # Set no time limit. Cancelling a command closes the only connection, and the
+                # application would lose its selected database.
                 return await work
             return await self._runtime.attempt(work, ATTEMPT_TIMEOUT, CONNECT_STEPS)
         except self._library.errors.ResponseError as error:
@@ -85,7 +92,7 @@ class BorrowedClient:
 
 
 class BorrowedConnection:
-    """Stands for whichever connection the client of a request chooses."""
+    """Acts as a connection, but sends each request through the application's client."""
 
     direct = None
 
@@ -93,14 +100,15 @@ class BorrowedConnection:
         return [await request.holder.borrowed.execute(request) for request in batch]
 
     async def close(self) -> None:
-        """The client is the application's to close."""
+        """Does nothing, because the application closes its own client."""
 
 
 class SpareConnection:
-    """Renews and releases in the background for clients that are not thread-safe.
+    """A separate connection for background renewals and releases, if the client is not thread-safe.
 
-    Only the application's connection knows its database, and asking would add a command to each
-    lock. But a request with an owner and a token can do no harm elsewhere, so it tries them all.
+    Only the application's connection knows which database it has selected, and asking it would add
+    a command to each lock. A request with an owner and a token is harmless in the wrong database,
+    so this class tries one database after the other.
     """
 
     direct = None
@@ -145,7 +153,7 @@ def must_borrow(library: Library, client: Any) -> bool:
 def _is_single(library: Library, client: Any) -> bool:
     if library.is_cluster(client):
         return False
-    # An asyncio client takes its connection at the first command.
+    # An asyncio client has no `connection` until its first command, so check its flag too.
     has_one = require(client, "connection") is not None
     return has_one or bool(getattr(client, "single_connection_client", False))
 
@@ -156,13 +164,14 @@ def _uses_its_mutex(client: Any) -> bool:
 
 @contextlib.contextmanager
 def _using(client: Any, connection: Connection | None) -> Iterator[Any]:
-    """The client, or a copy of it that sends over another connection."""
+    """Yields the client itself, or a copy of it that sends over `connection` if one is given."""
     if connection is None:
         yield client
         return
     twin = copy.copy(client)
     twin.connection, twin.auto_close_connection_pool = connection.raw, False
-    # A patch of the object itself would lead back to the application's connection.
+    # A patch on the instance is bound to the original client, and would use the application's
+    # connection.
     vars(twin).pop("execute_command", None)
     try:
         yield twin

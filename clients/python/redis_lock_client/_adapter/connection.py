@@ -1,7 +1,7 @@
-"""Connections of the package's own, with the settings of the application's client.
+"""The package's own connections, opened with the settings of the application's client.
 
-A pool of redis-py fails its callers when it is empty, and its connections can retry for a minute
-or wait for ever.
+The application's pool is not used: it fails its callers when it is empty, and its connections can
+retry for a minute or wait for ever.
 """
 
 import asyncio
@@ -18,7 +18,8 @@ from .._runtime.base import CONNECT_STEPS, EXCHANGE_STEPS, Runtime
 from .direct import Direct, DirectSocket, DirectStream
 from .library import Library
 
-# For all the round trips of TCP, TLS and the login, where the socket has no timeout for each.
+# The time limit for the TCP handshake, TLS and the login together. It applies to asyncio, where the
+# socket has no timeout.
 CONNECT_TIMEOUT = 1.5 * ATTEMPT_TIMEOUT
 # How often a blocked read checks whether its reply is still wanted.
 READ_TICK = 0.1
@@ -31,10 +32,11 @@ OVERRIDES = {
     "protocol": 2,
 }
 
-# What CLIENT SETINFO would send.
+# The connection options whose values CLIENT SETINFO would send.
 LIBRARY_INFO = ("lib_name", "lib_version", "driver_info")
 
-# The prefixes of options that retry, need RESP3, or tie a connection to the application's pool.
+# Options that start with these prefixes are not copied. They cause retries, need RESP3, or tie a
+# connection to the application's pool.
 DROPPED = (
     "cache",
     "client_cache",
@@ -51,13 +53,17 @@ DROPPED = (
 def own_options(runtime: Runtime, options: Mapping[str, Any]) -> dict[str, Any]:
     own = {name: options[name] for name in _kept_names(tuple(options))} | OVERRIDES
     if runtime.is_async:
-        # These timeouts count the lag of a busy loop, and can swallow a cancellation.
+        # The library's timeouts include the lag of a busy event loop, and can swallow a
+        # cancellation. `Runtime.attempt` is used instead.
         own.update(socket_timeout=None, socket_connect_timeout=None)
     return own
 
 
 def fingerprint(options: Mapping[str, Any]) -> Hashable:
-    """Equal for options that lead to the same database as the same user."""
+    """Returns a hashable summary of connection options.
+
+    Clients with equal summaries can share connections.
+    """
     names = _telling_names(tuple(options))
     values = tuple(map(options.__getitem__, names))
     try:
@@ -77,7 +83,8 @@ def _kept_names(names: tuple[str, ...]) -> tuple[str, ...]:
 
 
 class Connection(ABC):
-    # For callers that send without a worker.
+    # Lets a caller send on this connection without a worker. It is None if the connection does not
+    # support that.
     direct: Direct | None = None
 
     def __init__(self, runtime: Runtime, library: Library, raw: Any) -> None:
@@ -87,11 +94,12 @@ class Connection(ABC):
 
     @property
     def database(self) -> int:
-        """The one that it selects when it opens."""
+        """The database that the connection selects when it opens."""
         return int(self.raw.db or 0)
 
     async def open(self) -> None:
-        # Skips CLIENT SETINFO: a renewal may be waiting, and each round trip shortens its lease.
+        # Skip CLIENT SETINFO. A renewal may be waiting for this connection, and each round trip
+        # uses up its lease.
         for name in LIBRARY_INFO:
             if hasattr(self.raw, name):
                 setattr(self.raw, name, None)
@@ -123,7 +131,10 @@ class Connection(ABC):
         return [replies[position] for position in positions]
 
     async def pipeline(self, commands: Sequence[Command]) -> list[Any]:
-        """One round trip. Returns error replies among the others, and raises all other errors."""
+        """Sends the commands in one round trip, and returns their replies.
+
+        Error replies are returned in the list, and any other error is raised.
+        """
         try:
             return await self._runtime.attempt(
                 self._exchange(commands), ATTEMPT_TIMEOUT, EXCHANGE_STEPS
@@ -146,7 +157,10 @@ class Connection(ABC):
             return error
 
     async def block(self, command: Command, is_wanted: Callable[[], bool]) -> Any:
-        """Waits for a reply without a time limit. After an error the connection is unusable."""
+        """Sends a blocking command, and waits for its reply while `is_wanted()` is true.
+
+        After an exception the connection is unusable.
+        """
         await self.write([command])
         try:
             return await self._read_while(is_wanted)
@@ -162,7 +176,8 @@ class Connection(ABC):
             except self._library.errors.ResponseError as error:
                 replies.append(error.with_traceback(None))
             except self._library.errors.BusyLoadingError as error:
-                # The library disconnects at LOADING, so nothing is known of the other commands.
+                # The library disconnects on a LOADING reply, so the outcome of the other commands
+                # is unknown.
                 if len(commands) == 1:
                     raise
                 raise self._library.unreachable(str(error)) from None
@@ -179,7 +194,7 @@ class Connection(ABC):
 
     @abstractmethod
     async def _read_while(self, is_wanted: Callable[[], bool]) -> Any:
-        """The next reply. Raises `TimeoutError` once it is no longer wanted."""
+        """Returns the next reply. Raises `TimeoutError` once `is_wanted()` is false."""
 
 
 class BlockingConnection(Connection):
@@ -192,7 +207,7 @@ class BlockingConnection(Connection):
 
     async def _connect(self) -> None:
         if getattr(self.raw, "credential_provider", None):
-            # It may take a lock, to renew its password.
+            # The credential provider may itself acquire a lock, for example to renew its password.
             with self._runtime.allow_waiting():
                 self.raw.connect()
         else:
@@ -220,7 +235,8 @@ class AsyncConnection(Connection):
         except TimeoutError:
             raise self._library.timeout("timeout connecting to the server") from None
         except Exception as error:
-            # redis-py 5.0 repeats the number of the cause where it means to give its text.
+            # redis-py 5.0 prints the errno twice instead of its description, so append the
+            # description.
             cause = error.__context__
             if isinstance(cause, OSError) and str(error).endswith(f". {cause.errno}."):
                 error.args = (f"{error} {cause.strerror}",)
@@ -235,7 +251,8 @@ class AsyncConnection(Connection):
         return await self.raw.read_response(timeout=seconds)
 
     async def _read_while(self, is_wanted: Callable[[], bool]) -> Any:
-        # A timeout of read_response() would look like a reply of nil.
+        # Do not pass a timeout to `read_response()`: it then returns None, which looks like a nil
+        # reply.
         reading = asyncio.ensure_future(self.raw.read_response())
         try:
             while not reading.done():

@@ -1,7 +1,7 @@
-"""Follows `select()` on a pooled client, so that locks are in its database. Deprecated.
+"""Records `select()` calls on pooled clients, so that locks use that database. Deprecated.
 
-redis-py keeps no record of that call, and asking a pooled connection gives whichever database that
-one happens to have. So the method is wrapped, and does what it did before.
+redis-py keeps no record of the call, and the connections of a pool may each have a different
+database. So this module wraps `select`, without changing its behaviour.
 """
 
 import contextlib
@@ -36,7 +36,10 @@ def follow_select() -> None:
 
 
 def _may_be_library(name: str) -> bool:
-    """Runs no code of a folder or file of the application's that has the same name."""
+    """Whether `name` looks like the real Redis library, judged without importing it.
+
+    The application may have a file or folder of the same name, whose code must not run.
+    """
     if name in sys.modules:
         return True
     spec = importlib.util.find_spec(name)
@@ -49,7 +52,8 @@ def _recording(select: Callable[..., Any]) -> Callable[..., Any]:
     @functools.wraps(select)
     def wrapper(client: Any, index: int, **options: Any) -> object:
         def record(reply: object) -> object:
-            # A pipeline returns itself, and a client's single connection says nothing of its pool.
+            # Ignore a pipeline, which returns itself, and a single-connection client, whose SELECT
+            # does not apply to its pool.
             if reply is True and client.connection is None:
                 _selected[client.connection_pool] = int(index)
             return reply

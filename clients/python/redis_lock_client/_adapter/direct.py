@@ -1,8 +1,9 @@
-"""Lets a caller send a request over an idle connection, and get a number or nil without a worker.
+"""Lets a caller send a request over an idle connection and read the reply, without a worker.
 
-The way to a worker and back takes longer than a nearby server does. The library is bypassed, since
-it would take a signal handler's `TimeoutError` for its own, disconnect when the caller's task is
-cancelled, and wait for the rest of a reply for longer than the caller may.
+Handing a request to a worker and back takes longer than a round trip to a nearby server. Only
+integer and nil replies are read this way. The Redis library is bypassed for three reasons: it would
+mistake a signal handler's `TimeoutError` for its own, disconnect when the caller's task is
+cancelled, and wait for the rest of a reply beyond the caller's deadline.
 """
 
 import asyncio
@@ -17,30 +18,39 @@ from .._runtime.base import EXCHANGE_STEPS, Runtime
 from .library import Library
 from .wrappers import sends_unseen
 
-# After so many seconds a worker takes over. Until then, closing cannot wake a blocked caller.
+# If no reply has come after this many seconds, a worker takes over. Until then, `close` cannot wake
+# a blocked thread.
 DIRECT_WAIT = 0.05
 READ_SIZE = 256
 NIL = b"$-1\r\n"
-# Stands for a reply that `Direct.finish` has to read.
+# Passed instead of a reply if a worker has to read that reply with `Direct.finish`.
 UNREAD = object()
 
 
 class Direct(ABC):
     @abstractmethod
     def is_usable(self) -> bool:
-        """False if the library has reconnected, or somebody has a hook in the connection."""
+        """Returns False if the library has reconnected, or the application has hooked the
+        connection's I/O.
+        """
 
     @abstractmethod
     def ask(self, packed: bytes, seconds: float, on_reply: Callable[[object], None]) -> None:
-        """Blocks for `seconds` at most. After `UNREAD` or an exception, `finish` has to follow."""
+        """Sends a request, and passes its reply to `on_reply`. Blocks for at most `seconds`.
+
+        If the reply is `UNREAD`, or this method raises, `finish` must be called next.
+        """
 
     @abstractmethod
     async def finish(self) -> object:
-        """Waits for the rest of the reply. Returns an error reply, and raises all other errors."""
+        """Waits for the rest of the reply.
+
+        An error reply is returned, and any other error is raised.
+        """
 
 
 class DirectSocket(Direct):
-    """For threads. The socket does not block from `ask` until `give_back`."""
+    """The direct path for threads. The socket is non-blocking from `ask` until `give_back`."""
 
     def __init__(self, library: Library, raw: Any) -> None:
         self._library = library
@@ -50,15 +60,17 @@ class DirectSocket(Direct):
         self._poller.register(self._socket, select.POLLIN)
         self._blocks = True
         self._not_yet: tuple[type[OSError], ...] = (BlockingIOError,)
-        # Python can be built without it.
+        # Python can be built without the `ssl` module, so do not import it.
         if ssl := sys.modules.get("ssl"):
             self._not_yet += (ssl.SSLWantReadError, ssl.SSLWantWriteError)
-        # The reply so far, or the error in its place. None if a signal may have cut a step short.
+        # The bytes of the reply so far, or the socket's error. None means that a signal may have
+        # interrupted a send or read, so that the stream's state is unknown.
         self._received: bytes | OSError | None = None
 
     @staticmethod
     def suits(raw: Any) -> bool:
-        # A socket of gevent or eventlet has to yield while it waits.
+        # Exclude the sockets of gevent and eventlet, which must yield to other greenlets while they
+        # wait.
         is_plain = type(getattr(raw, "_sock", None)).__module__ in ("socket", "ssl")
         has_parser = hasattr(getattr(raw, "_parser", None), "parse_error")
         return is_plain and has_parser and hasattr(select, "poll")
@@ -74,14 +86,16 @@ class DirectSocket(Direct):
             self._socket.sendall(packed)
             self._received = b""
             self._poller.poll(min(seconds, DIRECT_WAIT) * 1000)
-            # Reads after a timeout, too: the reply may have come while this thread could not run.
+            # Read even if the poll timed out, because the reply may have arrived while this thread
+            # was not running.
             self._received = None
             try:
                 line = self._socket.recv(READ_SIZE)
             except self._not_yet:
                 line = b""
         except OSError as error:
-            # One from a signal handler, and not from the system.
+            # An error without an errno comes from a signal handler. It is raised, as is any error
+            # before the read.
             if error.errno is None or self._received is not None:
                 raise
             self._received, reply = error, UNREAD
@@ -110,7 +124,7 @@ class DirectSocket(Direct):
         return self._decode(line)
 
     def give_back(self) -> None:
-        """Prepares the socket for the library."""
+        """Restores the socket's timeout, which the Redis library expects."""
         if not self._blocks and self._raw._sock is self._socket:
             self._socket.settimeout(ATTEMPT_TIMEOUT)
             self._blocks = True
@@ -121,14 +135,18 @@ class DirectSocket(Direct):
         if line[:1] != b"-":
             raise self._library.errors.InvalidResponse(f"unexpected reply: {line!r}")
         error = self._raw._parser.parse_error(line[1:-2].decode(errors="replace"))
-        # As the library does, at LOADING and NOAUTH for example.
+        # Raise replies such as LOADING and NOAUTH, as the library does: it treats them as
+        # connection errors.
         if not isinstance(error, self._library.errors.ResponseError):
             raise error
         return error
 
 
 class DirectStream(Direct):
-    """For asyncio. The reply arrives in a callback, so no cancellation can cut an exchange."""
+    """The direct path for asyncio.
+
+    The reply arrives in a callback, so cancelling the caller cannot interrupt the exchange.
+    """
 
     def __init__(self, runtime: Runtime, library: Library, raw: Any) -> None:
         self._runtime = runtime
@@ -160,7 +178,8 @@ class DirectStream(Direct):
     def ask(self, packed: bytes, seconds: float, on_reply: Callable[[object], None]) -> None:
         self._tap.on_reply = on_reply
         self._transport.write(packed)
-        # One timer serves all requests until it fires, and a worker takes over the last of them.
+        # Requests share one timer, to save time. When it fires, a worker takes over whichever
+        # request is pending.
         if not self._has_timer:
             self._runtime.call_later(DIRECT_WAIT, self._on_timer)
             self._has_timer = True
@@ -182,7 +201,9 @@ class DirectStream(Direct):
 
 
 class _Tap(asyncio.Protocol):
-    """Takes an awaited number or nil out of a stream, and leaves all else to the library."""
+    """Intercepts the integer or nil reply that a caller awaits, and passes all other data to the
+    library.
+    """
 
     def __init__(self, stream: asyncio.Protocol) -> None:
         self.on_reply: Callable[[object], None] | None = None
@@ -215,7 +236,10 @@ class _Tap(asyncio.Protocol):
 
 
 def _number_or_nil(line: bytes) -> object:
-    """`UNREAD` for anything else, and for a part of a reply."""
+    """Decodes an integer or nil reply.
+
+    Returns `UNREAD` for any other reply, and for an incomplete one.
+    """
     if line[:1] == b":" and line[-2:] == b"\r\n" and line[1:-2].removeprefix(b"-").isdigit():
         return int(line[1:])
     return None if line == NIL else UNREAD

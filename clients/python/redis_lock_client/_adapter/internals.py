@@ -5,7 +5,8 @@ Tested with redis-py 5.0 to 8.2, valkey-py 6.2 and Python 3.10 to 3.14.
 
 from typing import Any
 
-# The key or the primary depends on these, so `require` fails without them.
+# The package needs these attributes to find the right key or primary, so `require` raises if one is
+# missing.
 REQUIRED = {
     "connection": "whether a client has a single connection, which may have selected a database",
     "sentinel_manager": "the Sentinels of a pool",
@@ -19,12 +20,12 @@ REQUIRED = {
     "valkey_connection": "the settings of a cluster's connections",
 }
 
-# Every re-entrant lock has this one, also gevent's, since `threading.Condition` calls it.
+# Every re-entrant lock has this method, also gevent's, because `threading.Condition` calls it.
 ASSURED = {"_is_owned"}
 
-# Without one of these the package stays safe, and does what is stated.
+# If one of these names is missing, the package stays safe and falls back as described.
 OPTIONAL = {
-    # redis-py and valkey-py.
+    # Names in redis-py and valkey-py.
     "_execute_command": "is not examined, since no command can pass through it",
     "_single_connection_client": "only the caller's thread uses a single connection",
     "single_connection_lock": "only the caller's thread uses a single connection",
@@ -35,9 +36,10 @@ OPTIONAL = {
     "_parser": "each request goes through a worker",
     "_reader": "each request goes through a worker",
     "_writer": "each request goes through a worker",
-    # wrapt, with which most tracers wrap a method.
+    # A name in wrapt, the library with which most tracers wrap a method.
     "_self_wrapper": "the wrapper counts as one that may change keys",
-    # Python. Cancellation also reads `gc.get_referents` of suspended coroutines.
+    # Names in Python's standard library. Cancellation also relies on `gc.get_referents` of
+    # suspended coroutines.
     "_bootstrap": "a finalizer on one of the package's threads waits for its release",
     "_register_atexit": "a child of `multiprocessing` ends without waiting for its releases",
     "_delete": "a thread that began before gevent's patch ends with a KeyError in the log",

@@ -1,4 +1,6 @@
-"""The Redis clients: redis-py, and its fork valkey-py, which has the same layout."""
+"""Access to the classes and errors of redis-py, or of its fork valkey-py, which has the same
+layout.
+"""
 
 import functools
 import importlib
@@ -14,7 +16,7 @@ class Client(Protocol):
 
 
 class Library:
-    """The blocking or the asyncio half of a library."""
+    """The classes and errors of one Redis library, for either its blocking or its asyncio API."""
 
     def __init__(self, name: str, is_async: bool) -> None:
         half = f"{name}.asyncio" if is_async else name
@@ -33,7 +35,7 @@ class Library:
         self._cluster_error = getattr(self.errors, f"{name.title()}ClusterException")
 
         class ReplyTimeout(self.errors.TimeoutError, TimeoutError):  # type: ignore[name-defined,misc]
-            """A timeout that is caught both as the library's and as Python's."""
+            """A timeout that both the library's `TimeoutError` and Python's built-in one catch."""
 
             def __reduce__(self) -> tuple[Any, ...]:
                 # Process pools pickle errors, and cannot import a local class.
@@ -55,18 +57,20 @@ class Library:
         return self.tls_connection in getattr(connection_class, "__mro__", ())
 
     def is_own(self, error: Exception) -> bool:
-        """Whether a request may have caused this error, and not a signal handler."""
+        """Whether this error can come from a Redis request, as opposed to a signal handler."""
         return isinstance(error, self._base_error) or self.is_transient(error)
 
     def is_move(self, error: Exception) -> bool:
-        """Whether a redirection is for good, and not the ASK of a slot that is moving."""
+        """Whether a redirection is a permanent MOVED, as opposed to an ASK for a migrating slot."""
         return isinstance(error, self.errors.MovedError)
 
     def is_timeout(self, error: Exception) -> bool:
         return isinstance(error, (self.errors.TimeoutError, TimeoutError))
 
     def is_reply(self, error: object) -> bool:
-        """Whether the server sent this error, so that its request cannot arrive later."""
+        """Whether this error is a reply from the server, so that the request cannot still be in
+        transit.
+        """
         return isinstance(error, (self.errors.ResponseError, self.errors.BusyLoadingError))
 
     def is_forbidden(self, error: Exception) -> bool:
@@ -89,7 +93,8 @@ class Library:
             isinstance(error, (*classes, errors.ClusterError, self._cluster_error))
             or self.is_demotion(error)
             or code_of(error) in ("BUSY", "UNBLOCKED", "CLUSTERDOWN", "TRYAGAIN")
-            # The libraries have a class only for the words that a server outside a cluster uses.
+            # The libraries map only a standalone server's wording of this error to
+            # `ConnectionError`, not a cluster's.
             or str(error).startswith("max number of clients")
         )
 
@@ -114,12 +119,17 @@ def library_of(client: object, is_async: bool) -> Library:
 
 
 def pool_of(client: object) -> object:
-    """Equal for the clients that count as one when they are closed."""
+    """Returns the client's connection pool, or the client if it has none.
+
+    `close` applies to this object.
+    """
     return getattr(client, "connection_pool", client)
 
 
 def decode_as(client: Any, reply: object) -> object:
-    """A reply of the package's own connection, as text if the client would return text."""
+    """Decodes a reply from the package's own connection to text, if the client has
+    `decode_responses`.
+    """
     if isinstance(reply, list):
         return [decode_as(client, each) for each in reply]
     return client.get_encoder().decode(reply)

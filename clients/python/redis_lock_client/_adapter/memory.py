@@ -1,4 +1,4 @@
-"""The adapter for locks in memory: it answers the package's requests from a table."""
+"""The adapter behind `MemoryServer`. It answers the package's requests from a `Table` in memory."""
 
 import inspect
 import math
@@ -23,7 +23,7 @@ MAX_OWNER = 512
 MAX_KEEP = 60.0
 MAX_LIMIT = 2**32 - 1
 MAX_PERMITS = 1000
-# The usual ones of the commands that a server does not guard: they block, or are not for scripts.
+# Common commands that LOCK.GUARD refuses, because they block or are not allowed in scripts.
 UNGUARDABLE = frozenset(
     b"BLMOVE BLMPOP BLPOP BRPOP BRPOPLPUSH BZMPOP BZPOPMAX BZPOPMIN"
     b" EVAL EVALSHA FCALL MULTI EXEC WATCH SELECT SUBSCRIBE".split()
@@ -31,14 +31,14 @@ UNGUARDABLE = frozenset(
 
 
 class Memory:
-    """What the connections of one `MemoryServer` share, across threads and event loops."""
+    """The state that all connections of one `MemoryServer` share, across threads and event loops."""
 
     def __init__(self, data: Any = None) -> None:
         if data is not None and (isinstance(data, type) or not hasattr(data, "execute_command")):
             raise TypeError(f"data must be a Redis client, such as FakeRedis(), not {data!r}")
-        # The client for all other commands, if there is one.
+        # The client that gets all commands other than lock commands, or None.
         self.data = data
-        # Nothing else of the package is locked while this is held.
+        # Code that holds this mutex takes no other mutex of the package.
         self.mutex = threading.RLock()
         self.table = Table(self._publish)
         self.is_reachable = True
@@ -66,13 +66,17 @@ class Memory:
         return self.data.execute_command(*command, **options)
 
     def _guard(self, row: Row, token: int, command: list[bytes]) -> object:
-        """Returns an awaitable if the client of the data does."""
+        """Runs a guarded command on the data client.
+
+        With an asyncio client the result is an awaitable.
+        """
         if command[0].upper() in UNGUARDABLE:
             raise Refusal(f"ERR command '{command[0].decode()}' can't run under LOCK.GUARD")
         if all(share.token != token for share in row.shares.values()):
             raise Refusal("NOTHELD the token does not hold this lock")
         try:
-            # With a name in bytes, redis-py converts no reply, and neither does a server's guard.
+            # The command's name stays in bytes, so that redis-py returns the raw reply, as
+            # LOCK.GUARD does.
             return self.pass_on(*command)
         except Exception as error:
             return error
@@ -112,7 +116,9 @@ class MemoryConnection(Connection):
             return error
 
     async def write(self, commands: Sequence[Command]) -> None:
-        """Only the subscriber's PING comes this way."""
+        """Answers with a pong, because the subscriber's PING is the only command that is sent by
+        `write`.
+        """
         self.deliver([b"pong", b""])
 
     def _execute(self, command: Command) -> object:
@@ -123,7 +129,7 @@ class MemoryConnection(Connection):
         try:
             return self._memory.execute(command)
         except Refusal as refusal:
-            # redis-py drops this code.
+            # redis-py strips the prefix "ERR " from error replies, so do the same.
             return self._library.error_reply(str(refusal).removeprefix("ERR "))
 
     def _check_reachable(self) -> None:
@@ -131,14 +137,17 @@ class MemoryConnection(Connection):
             raise self._library.unreachable("Error connecting to MemoryServer. Connection refused.")
 
     async def _connect(self) -> None:
-        """Always succeeds, so that no pause for reconnecting outlasts `set_reachable(True)`."""
+        """Always succeeds, so that no reconnection back-off delays requests after
+        `set_reachable(True)`.
+        """
 
     async def _disconnect(self) -> None:
         with self._memory.mutex:
             self._memory.subscribers.pop(self._channel, None)
 
     async def _poll(self, seconds: float) -> Any:
-        # The table needs no timer: whoever waits has a subscriber, which looks for expired leases.
+        # The table has no timer. Every waiter has a subscriber, and this poll expires leases on its
+        # behalf.
         with self._memory.mutex:
             self._check_reachable()
             now = Runtime.now()

@@ -30,5 +30,5 @@ class Quorum:
         return first
 
 
-# What a lock is made from. A `MemoryServer` counts as a client.
+# The type of a lock's first argument. A `MemoryServer` counts as a `Client`.
 LockClient: TypeAlias = Client | Quorum

@@ -1,4 +1,4 @@
-"""Which server has a key: the only one, the primary under Sentinel, or a node of a cluster."""
+"""Finds the server for a key: a single server, the primary under Sentinel, or a cluster node."""
 
 import copy
 import random
@@ -23,18 +23,22 @@ from .library import Library
 Address = tuple[str, int]
 Sender = Connection | BorrowedConnection | SpareConnection
 
-# Stands for the host and port, or the socket file, in the client's options.
+# A placeholder address that means the host and port, or the socket file, in the client's options.
 CONFIGURED: Address = ("", 0)
 
 NO_TLS = "no TLS connection was established: check that the server runs and this port uses TLS"
 
 
 class Topology:
-    """A single server. Its name may lead to another one after a failover."""
+    """The topology of a single server.
+
+    After a failover its host name may lead to another server.
+    """
 
     def __init__(self, runtime: Runtime, library: Library, pool: Any) -> None:
         self.library = library
-        # Grows when the subscriber has to move.
+        # Incremented when the primary may have changed. Connections from an earlier epoch are then
+        # replaced.
         self.epoch = 0
         self._runtime = runtime
         self._connection_class = pool.connection_class
@@ -43,7 +47,8 @@ class Topology:
         self._encoding_errors: str = self._options.get("encoding_errors", "strict")
         self._is_demoted = False
         self._uses_tls = library.uses_tls(pool.connection_class)
-        # A plain port takes a handshake for the start of a command, and waits for the rest.
+        # True while a TLS connection has not succeeded, so that a timeout can say so. A port
+        # without TLS mistakes the handshake for an incomplete command, and never answers.
         self._awaits_tls = self._uses_tls
 
     def encode(self, name: Name) -> bytes:
@@ -54,7 +59,7 @@ class Topology:
         return name.encode(self._encoding, self._encoding_errors)
 
     async def sender(self, address: Address, borrowed: BorrowedClient | None) -> Sender:
-        """The result serves all requests of the same kind, not only those of this client."""
+        """Returns a connection for a lane. Other clients of the same kind may use it too."""
         if borrowed and borrowed.is_thread_safe:
             return BorrowedConnection()
         connection = await self.connect(address)
@@ -80,14 +85,14 @@ class Topology:
         self._awaits_tls = False
 
     def timeout(self, doing: str, last: Exception | None = None) -> Exception:
-        """The error of a call whose time is over, and whose attempts had only timeouts."""
+        """Builds the error for a call that ran out of time without any error other than timeouts."""
         reason = NO_TLS if self._awaits_tls else str(last or "") or "no reply from the server"
         error = self.library.timeout(f"timeout {doing}: {reason}")
         error.__cause__ = last
         return error
 
     def address_of(self, key: bytes) -> Address | None:
-        """The server for a key, or None if that takes a lookup."""
+        """Returns the server for a key, or None if `look_up` has to run first."""
         return CONFIGURED
 
     def redirect(self, error: Exception, source: Address) -> Address | None:
@@ -108,7 +113,8 @@ class Topology:
 class SentinelTopology(Topology):
     def __init__(self, runtime: Runtime, library: Library, pool: Any) -> None:
         super().__init__(runtime, library, pool)
-        # The managed class would ask the sentinels for each connection, without a time limit.
+        # Use the plain connection class. The Sentinel-managed one would ask the Sentinels at each
+        # connect, without a time limit.
         self._connection_class = next(
             base
             for base in pool.connection_class.__mro__
@@ -128,7 +134,8 @@ class SentinelTopology(Topology):
         )
 
     def address_of(self, key: bytes) -> Address | None:
-        # An old primary that comes back grants locks until Sentinel demotes it.
+        # Do not use an unconfirmed address: a former primary that comes back grants locks until
+        # Sentinel demotes it.
         return self._primary if self._is_confirmed else None
 
     def suspect(self, address: Address, error: Exception | None) -> None:
@@ -167,7 +174,11 @@ class SentinelTopology(Topology):
 
 
 class ClusterTopology(Topology):
-    """Starts from the client's table of slots, whose own refresh can hang on a silent node."""
+    """The topology of a cluster.
+
+    It starts from the client's slot table but refreshes a table of its own, because the client's
+    refresh can hang on a silent node.
+    """
 
     def __init__(self, runtime: Runtime, library: Library, client: Any) -> None:
         self._client = client
@@ -253,7 +264,7 @@ def topology_of(runtime: Runtime, library: Library, client: Any) -> Topology:
 
 
 def destination_of(library: Library, client: Any) -> Hashable:
-    """Equal for clients that can share connections."""
+    """Returns a key that is equal for clients that can share the package's connections."""
     if library.is_cluster(client):
         return id(require(client, "nodes_manager"))
     pool = client.connection_pool

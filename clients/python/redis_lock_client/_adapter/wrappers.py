@@ -1,4 +1,7 @@
-"""Tells code that may change a command's key from tracers, which pass each command on as it is."""
+"""Detects patches of a client that may change a command's key.
+
+Known tracers do not count, because they pass commands on unchanged.
+"""
 
 import functools
 from types import FunctionType, MethodType
@@ -27,13 +30,13 @@ def may_change_keys(library: Library, client: Any) -> bool:
 
 
 def sends_unseen(library: Library, raw: Any) -> bool:
-    """Whether nothing but the library's own code sees what a connection writes and reads."""
+    """Whether a connection's methods for writing and reading are the library's own, without hooks."""
     methods = raw.pack_commands, raw.send_packed_command, raw.read_response
     return _are_own(library, raw, methods)
 
 
 def _is_untouched(library: Library, client: Any) -> bool:
-    """A quick answer for most clients, since each acquisition asks."""
+    """Whether the client has no patches at all. This fast check runs on each acquisition."""
     if (pool := getattr(client, "connection_pool", None)) is None:
         return False
     execute = client.execute_command
@@ -64,7 +67,7 @@ def _method_of(kind: type, name: str) -> object:
 
 
 def _keeps_keys(library: Library, client: Any, method: Any) -> bool:
-    """Whether a method is the library's own, under nothing but tracers."""
+    """Whether a method is the library's own, or is wrapped only by known tracers."""
     # A wrapper can copy a function's name, module and `__class__`, but not its type and globals.
     if type(method) is MethodType:
         return method.__self__ is client and _keeps_keys(library, client, method.__func__)
@@ -76,7 +79,7 @@ def _keeps_keys(library: Library, client: Any, method: Any) -> bool:
         inner = [cell.cell_contents for cell in method.__closure__ or ()]
         others = (each for each in inner if callable(each) and not isinstance(each, type))
         return all(each is method or _keeps_keys(library, client, each) for each in others)
-    # The others use wrapt.
+    # The other tracers wrap the method with wrapt.
     wrapper = getattr(method, "_self_wrapper", None)
     return _package_of(wrapper) in TRACERS and _keeps_keys(library, client, method.__wrapped__)
 

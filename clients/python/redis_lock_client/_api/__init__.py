@@ -1,1 +1,1 @@
-"""The public classes: settings, and binding a lease to a thread or task."""
+"""The public lock classes. They check the settings, and tie each lease to a thread or task."""

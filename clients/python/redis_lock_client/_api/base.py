@@ -1,4 +1,4 @@
-"""What `Lock` and `AsyncLock` have in common: their settings, and the steps of each call."""
+"""The base class of `Lock` and `AsyncLock`, with their settings and the steps of each call."""
 
 import copy
 import dataclasses
@@ -45,7 +45,7 @@ Self = TypeVar("Self", bound="BaseLock")
 
 class BaseLock:
     _runtime: ClassVar[type[Runtime]]
-    # A default, since a subclass such as a test double may skip the constructor.
+    # This has a class-level default because a subclass, such as a test double, may skip `__init__`.
     _key_function: Callable[..., str | bytes] | None = None
 
     def __init__(
@@ -74,7 +74,8 @@ class BaseLock:
                 raise ValueError("a quorum has no permits, because it cannot keep a limit")
         elif not isinstance(client, SessionSource):
             library_of(client, self._runtime.is_async)
-        # Programs make a lock object for each use, so defaults skip their checks.
+        # Programs create a lock object for each use, so default values skip validation to save
+        # time.
         ttl_ms = DEFAULT_TTL_MS if ttl is DEFAULT_TTL else check_milliseconds("ttl", ttl)
         if callable(key) and not isinstance(key, Name):
             check_key_function(key)
@@ -106,7 +107,7 @@ class BaseLock:
 
     @property
     def token(self) -> int:
-        """The fencing token. Each grant of a lock has a higher one than those before."""
+        """The fencing token, a number that is higher for each new grant of the lock."""
         return self._lease().token
 
     @property
@@ -114,7 +115,8 @@ class BaseLock:
         """Whether the lock is held, as far as this process knows without asking the server."""
         leases = [hold.lease for hold in self._holds.visible()]
         try:
-            # Programs check all the time, and a signal handler cannot wait beneath the mutex.
+            # Try `seems_held` first, which takes no mutex. Programs check often, and a signal
+            # handler that interrupts a check under the mutex could not wait for the server.
             return bool(leases) and all(lease.seems_held or lease.is_held for lease in leases)
         except BaseException:
             self._runtime.recover()
@@ -131,14 +133,14 @@ class BaseLock:
         return self._holds.first(self._holds.visible()).lease
 
     def _for_call(self: Self, arguments: tuple[object, ...], keywords: dict[str, object]) -> Self:
-        """The lock for one call of a decorated function."""
+        """Returns the lock to use for one call of a decorated function."""
         if self._key_function is None:
             return self
         key = self._key_function(*arguments, **keywords)
         return self._with_key(check_name("the result of the key's function", key))
 
     def _with_key(self: Self, key: Name) -> Self:
-        # A copy, since the constructor of a subclass may take other arguments.
+        # Copy the lock instead of constructing one, because a subclass may take other arguments.
         lock = copy.copy(self)
         lock._key_function = None
         lock._settings = dataclasses.replace(self._settings, key=key)
@@ -171,14 +173,16 @@ class BaseLock:
                     hold.lease.check()
                     caller = asking_caller(self._runtime)
                     self._holds.assign(hold, caller, is_block=True)
-                    # A handle does not say whether its lock is shared.
+                    # This hold was resumed from a handle, which does not say whether the lock is
+                    # shared.
                     scope = scope_of(caller)
                     hold.leave_scope = scope.enter(hold.lease, None, may_be_share=True)
                     return hold
         return await self._acquire(self._settings, is_block=True)
 
     async def _exit(self, hold: Hold, error: BaseException | None) -> None:
-        # The error of the work itself says more than that the lock was lost, or its release late.
+        # If the block raised an error, that error takes precedence over a lost lock or a late
+        # release.
         try:
             was_held = await self._release_hold(hold)
         except Exception as failure:
@@ -189,7 +193,7 @@ class BaseLock:
                 raise hold.lease.loss_error(f"{self._settings.key!r} was not held to the end")
 
     def _hold_to_release(self) -> Hold | None:
-        """None for a sender, whose release does nothing."""
+        """Returns the hold that `release` should end, or None if the lock has been exported."""
         holds = self._holds.releasable()
         return None if not holds and self._has_exported else self._holds.first(holds)
 
@@ -210,13 +214,17 @@ class BaseLock:
         return was_held
 
     def _release_later(self, hold: Hold) -> bool:
-        """Touches nothing that the interrupted call may be changing under the mutex."""
+        """Releases in the background, for a signal handler or finalizer that cannot wait.
+
+        The interrupted call may hold the mutex, so this leaves the session's queues and timers
+        alone.
+        """
         self._holds.forget_without_waiting(hold)
         hold.owner.is_reusable = False
         return hold.lease.release_later(hold.ticket)
 
     def _abandon(self, hold: Hold) -> None:
-        """Finishes a release that a signal may have interrupted, or the lease would live on."""
+        """Finishes a release that a signal may have interrupted, so that the renewals stop."""
         if hold.is_exported:
             return
         if hold.lease.session.can_wait():
@@ -270,7 +278,10 @@ class BaseLock:
 
 
 def warn_of_late_release(lease: Lease, failure: Exception) -> bool:
-    """Returns False, without a warning, for a failure that the background cannot overcome."""
+    """Logs a transient failure of a release, which goes on in the background, and returns True.
+
+    Returns False for any other failure, and logs nothing.
+    """
     if not lease.session.library.is_transient(failure):
         return False
     logger.warning("lock %s is not released yet: %s", lease.holder.quoted_key, describe(failure))

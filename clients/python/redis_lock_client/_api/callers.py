@@ -1,7 +1,8 @@
-"""Who is calling: a thread or task, within one context.
+"""Identifies the caller of a lock: a thread or task, together with its `contextvars` context.
 
-Web frameworks serve unrelated requests on one pooled thread, each in a context of its own. They
-are different callers. A context that is copied while its caller holds a lock is nested work.
+Web frameworks serve unrelated requests on one pooled thread, each in a context of its own. Those
+requests count as different callers. A context that is copied while its caller holds a lock counts
+as the same caller, as long as it runs on the same thread or task.
 """
 
 import weakref
@@ -13,7 +14,7 @@ from .._runtime.base import Runtime
 
 
 class Origin:
-    """Shared by the callers that follow one another in a context."""
+    """An identity that the successive `Caller` objects of one context share."""
 
 
 @dataclass(eq=False)
@@ -21,25 +22,29 @@ class Caller:
     # The thread or task.
     runner: object
     origin: Origin = field(default_factory=Origin)
-    # Weak, since a lock may be dropped without a release.
+    # The references are weak, because the application may drop a lock without releasing it.
     holds: set[weakref.ref[Any]] = field(default_factory=set)
 
 
-# For threads and for tasks: a task can use a blocking lock, too.
+# Blocking and asyncio locks have separate variables, because one task can use both kinds.
 _callers: dict[bool, ContextVar[Caller | None]] = {
     is_async: ContextVar("redis_lock_caller", default=None) for is_async in (False, True)
 }
 
 
 def current_caller(runtime: type[Runtime]) -> Caller | None:
-    """None for one that has never asked for a lock."""
+    """Returns the current caller, or None if this thread or task has not asked for a lock here."""
     caller = _callers[runtime.is_async].get()
-    # A child task or a helper's thread inherits the variable, but runs beside its parent.
+    # A child task or helper thread inherits the variable, but is a different caller.
     return caller if caller and caller.runner is runtime.runner() else None
 
 
 def asking_caller(runtime: type[Runtime]) -> Caller:
-    """A new caller unless the present one holds a lock, since other contexts may share that one."""
+    """Returns the caller for a new acquisition.
+
+    A caller that holds no lock is replaced by a new one, because unrelated contexts may have copied
+    it.
+    """
     caller = current_caller(runtime)
     if not caller or not caller.holds:
         caller = Caller(caller.runner, caller.origin) if caller else Caller(runtime.runner())

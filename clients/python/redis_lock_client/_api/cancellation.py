@@ -14,10 +14,11 @@ from typing import Any
 
 from .stacks import enclosing_generators, is_cleaning_up, is_with_consumer
 
-# So many cancellations are checked in the loop's next turn, before the work can send much more.
+# The first cancellations, up to this number, are checked in the next turn of the event loop, before
+# the work can send many more commands. Later ones are checked after `CHECK_INTERVAL`.
 PROMPT_CHECKS = 20
 CHECK_INTERVAL = 0.01
-# How long the work may clean up before it is cancelled again all the same.
+# How many seconds the work may spend cleaning up before it is cancelled again.
 CLEANUP_LIMIT = 5.0
 
 
@@ -31,13 +32,15 @@ class Canceller:
         self._timer: asyncio.Handle | None = None
         self._is_armed = True
         self._generators = enclosing_generators(task)
-        # A retry may run inside the handler of the last attempt's error.
+        # The block may start inside an `except` clause, as in a retry. That earlier error must not
+        # be mistaken for a clean-up in progress.
         self._old_error = sys.exc_info()[1]
 
     def cancel(self) -> None:
         if asyncio.current_task() is self._task:
-            # The work found the loss, by a guard or `revoke`. A running task cannot take back a
-            # cancellation of itself, which would hit the code after the block.
+            # The task itself found the loss, through `guard` or `revoke`. Postpone the
+            # cancellation: a running task cannot undo cancelling itself, and the code after the
+            # block could be hit.
             self._cancelled_at = self._loop.time()
             self._timer = self._loop.call_soon(self._check)
         elif is_with_consumer(self._task, self._generators):
@@ -49,7 +52,11 @@ class Canceller:
             self._timer = self._loop.call_later(delay, self._check)
 
     def disarm(self) -> bool:
-        """Undoes the cancellations. Returns whether there were any, and none by others."""
+        """Stops cancelling the task, and undoes the cancellations so far.
+
+        Returns True if this object has cancelled the task. From Python 3.11 on, it returns False if
+        other code has cancelled the task too.
+        """
         self._is_armed, self._old_error = False, None
         if self._timer:
             self._timer.cancel()
@@ -62,7 +69,8 @@ class Canceller:
         return count > 0
 
     def _check_after_next_step(self) -> None:
-        # The generator may be suspended inside the block for only one turn of the loop.
+        # Check after each step of the task, because the generator may stay inside the block for
+        # only one turn of the event loop.
         waiter: Any = getattr(self._task, "_fut_waiter", False)
         if waiter is False:
             self._timer = self._loop.call_later(CHECK_INTERVAL, self._check)

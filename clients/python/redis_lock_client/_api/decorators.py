@@ -1,4 +1,7 @@
-"""Runs functions under a lock, and refuses those whose work would run after its release."""
+"""The decorators that run a function under a lock.
+
+They refuse functions, such as generators, whose body would run only after the release.
+"""
 
 import functools
 import inspect
@@ -64,7 +67,7 @@ def _check_async(function: Callable[..., object]) -> None:
 
 
 def _check_result(function: Callable[..., object], result: object) -> None:
-    """Only the result shows whether another decorator has run the work or passed it on."""
+    """Refuses a coroutine or generator that another decorator has hidden behind a plain function."""
     if inspect.iscoroutine(result):
         result.close()
         raise TypeError(ASYNC)

@@ -1,4 +1,4 @@
-"""One call's way into a lock object: by re-entry, or by an acquisition under the right owner."""
+"""Gets a hold for one call: by re-entering a lease, or by acquiring under the right owner."""
 
 import math
 from collections.abc import Callable
@@ -20,13 +20,13 @@ from .scopes import Owner, scope_of
 
 
 class Entry:
-    # These serve a call for several keys.
+    # These four fields let a `MultiLock` control the acquisition of one of its keys.
     _owner: Owner | None = None
     _on_failure: Callable[[], None] | None = None
     _error: Exception | None = None
     _running: Acquisition | None = None
 
-    # None for a re-entry, and without a listener.
+    # This stays None for a re-entry, and if there is no listener.
     _watch: Watch | None = None
 
     def __init__(
@@ -46,12 +46,15 @@ class Entry:
         self._deadline = session.runtime.now() + settings.wait
 
     def join(self, owner: Owner, deadline: float, on_failure: Callable[[], None]) -> None:
-        """Makes this a part of a longer call. `on_failure` runs before any wait for cleaning up."""
+        """Makes this entry one step of a `MultiLock` call, with that call's owner and deadline.
+
+        If the acquisition fails, `on_failure` runs before the entry waits for its own clean-up.
+        """
         self._owner, self._on_failure = owner, on_failure
         self._deadline = max(deadline, self._session.runtime.now())
 
     def fail(self, error: Exception) -> None:
-        """Ends the wait, from any thread."""
+        """Makes the waiting call raise `error`. Any thread may call this."""
         self._error = error
         if acquisition := self._running:
             acquisition.fail(error)
@@ -83,7 +86,10 @@ class Entry:
             self._holds.end_asking(caller)
 
     def _reenter(self, lease: Lease) -> Hold | None:
-        """Returns None if a caller that has lost the lock is still inside this object."""
+        """Adds a hold to a lease that the caller already has.
+
+        Returns None if another caller has lost this lock object's lock and has not released it yet.
+        """
         hold = Hold(lease, Owner(lease.holder.owner), self._caller, self._is_block)
         with lease.session.runtime.mutex:
             lease.check()
@@ -105,10 +111,14 @@ class Entry:
         return Deadlock(f"{self._settings.key!r} is acquired already by this thread or task")
 
     async def _try_to_hold(self) -> Hold | None:
-        """Returns None if a caller that has lost the lock is still inside this object."""
+        """Acquires the lock and records the hold.
+
+        Returns None if another caller has lost this lock object's lock and has not released it yet.
+        """
         session, settings, runner = self._session, self._settings, self._caller.runner
         scope = scope_of(self._caller) if self._is_block and not settings.owner else None
-        # The owner of a minimum hold outlasts its block, and would seem to wait for itself.
+        # A lock with a minimum hold does not use the scope's owner. It outlasts its block, so the
+        # server would take the owner's next wait for a deadlock.
         common_owner = None
         if scope and not settings.hold_ms:
             owner = common_owner = scope.owner_for(session.encode(settings.key), settings)
@@ -140,7 +150,7 @@ class Entry:
         except GeneratorExit:
             raise
         except BaseException:
-            # A signal can interrupt the steps after the grant, too.
+            # A signal or a listener can raise after the grant, so undo a hold that was recorded.
             if hold:
                 self._holds.drop_block(hold)
                 self._holds.forget(hold)

@@ -1,4 +1,4 @@
-"""Who holds one lock object, and what each caller of it may see and end."""
+"""Tracks the holds of one lock object, and which of them each caller may see or release."""
 
 import contextlib
 import itertools
@@ -18,26 +18,29 @@ from .scopes import Owner
 class Hold:
     lease: Lease
     owner: Owner
-    # None after a resume, until a `with` takes the hold over.
+    # After `resume` this is None, until a `with` block takes the hold over.
     caller: Caller | None
     is_block: bool
-    # Stands for this hold in its lease, which must not refer back to it.
+    # Represents this hold in `lease.holds`. A direct reference would create a cycle, and keep a
+    # dropped lock alive.
     ticket: object = field(default_factory=object)
-    # The hold of the same lock object that this one has re-entered.
+    # After a re-entry through the same lock object, this is the enclosing hold.
     outer: "Hold | None" = None
     is_released: bool = False
     is_exported: bool = False
-    # The threads or tasks that have set out to end its block. The first one does.
+    # The threads or tasks that have tried to claim this block for their `__exit__`. The first one
+    # wins.
     enders: list[object] = field(default_factory=list)
     leave_scope: Callable[[], None] | None = None
-    # Stops telling the work of a loss. Returns whether the loss alone has cancelled the work.
+    # Stops cancelling the task after a loss. Returns True if only the loss has cancelled the task.
     disarm: Callable[[], bool] | None = None
 
 
 class Holds:
-    """Has no mutex of its own, which a fork could inherit locked.
+    """The holds of one lock object.
 
-    Each field changes by single operations, or under the mutex of a session of this process.
+    The class has no mutex, because a forked child could inherit it locked. Each field is changed
+    either by one atomic operation, or under the mutex of a session of this process.
     """
 
     def __init__(self, runtime: type[Runtime], settings: Settings) -> None:
@@ -65,7 +68,11 @@ class Holds:
         return hold if hold and caller and hold.caller is caller else None
 
     def visible(self) -> list[Hold]:
-        """The caller's hold, or else all: a holder may pass the object to its helpers."""
+        """Returns the holds that the caller may look at.
+
+        A holder sees its own hold. A caller that has competed for this object sees none. Anybody
+        else sees all holds, because a holder may pass the object to helper threads or tasks.
+        """
         if hold := self.own():
             return [hold]
         caller = current_caller(self._runtime)
@@ -73,7 +80,8 @@ class Holds:
         return [] if is_rival else list(self._slots.copy().values())
 
     def releasable(self) -> list[Hold]:
-        # Anybody may end what acquire() began, but not a block of another thread or task.
+        # Any caller may release a lock from `acquire()`, but not another thread's or task's `with`
+        # block.
         return [hold for hold in self.visible() if not hold.is_block or self._runs_here(hold)]
 
     def first(self, holds: list[Hold]) -> Hold:
@@ -91,12 +99,16 @@ class Holds:
         self._acquiring.discard(caller)
 
     def shut_out(self, caller: Caller) -> None:
-        """Hides the holds of others from a caller that may still call `release`."""
+        """Hides other callers' holds from this caller, so that its later `release` cannot end them."""
         self._add_rival(caller)
         self._is_contended = True
 
     def add(self, hold: Hold) -> bool:
-        """Returns False if a caller that has lost the lock is still inside this object."""
+        """Records a hold, and returns True.
+
+        Returns False if the slot is still taken by a caller that has lost the lock and not released
+        it.
+        """
         slot = self._slot(hold.caller)
         present = self._slots.setdefault(slot, hold)
         if present.lease is not hold.lease:
@@ -120,14 +132,17 @@ class Holds:
             self._slots.pop(self._slot(caller), None)
 
     def forget(self, hold: Hold) -> None:
-        """Can be repeated. The block of the hold stays open."""
+        """Removes a hold, but leaves its `with` block open. Calling this twice is harmless."""
         session = hold.lease.session
-        # Two threads may release at once, and the later must not empty the next holder's slot.
+        # Take the mutex: if two threads release at once, the later one must not remove the next
+        # holder.
         with contextlib.nullcontext() if session.is_inherited else session.runtime.mutex:
             self._forget(hold)
 
     def forget_without_waiting(self, hold: Hold) -> None:
-        """For a signal handler or a finalizer, which may have interrupted `forget` itself."""
+        """`forget` without the mutex, for a signal handler or finalizer that may have interrupted
+        it.
+        """
         if not hold.is_released:
             self._forget(hold)
 
@@ -150,8 +165,11 @@ class Holds:
             hold.disarm()
 
     def last_block(self) -> Hold:
-        """The block that the caller is leaving. It is the same one until `end_block`."""
-        # A framework may end a block on another thread or task than it began on.
+        """Returns the `with` block that the caller is leaving.
+
+        Repeated calls return the same block until `end_block`.
+        """
+        # A framework may end a block on a different thread or task from the one that began it.
         runner, blocks = self._runtime.runner(), list(self._blocks)
         for block in self._nearest_first(blocks) if len(blocks) > 1 else blocks:
             block.enders.append(runner)
@@ -160,10 +178,10 @@ class Holds:
         return self.first([])
 
     def end_block(self, block: Hold) -> Hold:
-        """Returns the hold to release."""
+        """Closes a `with` block, and returns the hold that has to be released."""
         self.drop_block(block)
         if block.is_released:
-            # The block has released the lock, and may have acquired it again.
+            # The code in the block has released the lock itself, and may have acquired it again.
             again = [hold] if (hold := self.own()) else []
             return block if block.is_exported and not again else self.first(again)
         return block
@@ -172,7 +190,8 @@ class Holds:
         self._blocks.pop(block, None)
 
     def _add_rival(self, caller: Caller) -> None:
-        # The first one stays. Most locks have no other, and a callback would make a cycle.
+        # The first rival gets no clean-up callback. Most locks never have a second rival, and the
+        # callback would create a reference cycle.
         rivals = self._rivals
         rivals.add(weakref.ref(caller.origin, rivals.discard if rivals else None))
 

@@ -1,4 +1,4 @@
-"""What a lock needs whose key is a function of the decorated call's arguments."""
+"""Support for a lock whose key is a function of the decorated call's arguments."""
 
 import inspect
 from collections.abc import Callable
@@ -6,7 +6,7 @@ from typing import NoReturn
 
 from .holds import Holds
 
-# Stands for the key while the other settings are checked. It never reaches a server.
+# This is used as the key while the other settings are checked. It never reaches a server.
 PLACEHOLDER = "<function>"
 ONLY_DECORATOR = (
     "a lock whose key is a function is only a decorator: to use it as a lock, give it the key"
@@ -15,7 +15,7 @@ ONLY_DECORATOR = (
 
 
 class NoHolds(Holds):
-    """Each call has a lock of its own, so the decorator has no token and nothing to release."""
+    """Refuses `token`, `release` and the like on a decorator, where each call has its own lock."""
 
     def visible(self) -> NoReturn:
         raise TypeError(ONLY_DECORATOR)

@@ -10,34 +10,41 @@ from .._protocol.commands import Command
 from .._protocol.settings import Settings
 from .._transport.session import Session
 
-# By session, key and mode. Weak, so that a lock which nobody can release any more expires.
+# Keyed by session, key and mode. The values are weak, so that a lock expires once nobody can
+# release it.
 Leases = weakref.WeakValueDictionary[tuple[Session, bytes, Command], Lease]
 
-# Not thread-local: web frameworks serve unrelated requests on one thread, each in its own context.
+# This is a context variable, not a thread-local, because web frameworks serve unrelated requests on
+# one thread.
 _leases: ContextVar[tuple[object, Leases] | None] = ContextVar("redis_lock_leases", default=None)
 
 
 def _leases_of(runner: object) -> Leases:
-    # A child task inherits the variable, but runs beside its parent.
+    # A child task inherits the variable, but must not re-enter its parent's locks.
     entry = _leases.get()
     return entry[1] if entry and entry[0] is runner else Leases()
 
 
 def remember(runner: object, lease: Lease, settings: Settings) -> None:
-    # A new table, since the contexts that were copied from one parent share the old one.
+    # Copy the table, because other contexts that were copied from the same parent share it.
     leases = Leases(_leases_of(runner))
     leases[lease.session, lease.holder.key, settings.mode] = lease
     _leases.set((runner, leases))
 
 
 async def find(runner: object, session: Session, settings: Settings) -> Lease | None:
-    """The caller's lease of the same mode, or its exclusive one. It may have been lost."""
+    """Returns the caller's lease for this key, if it has the same mode or is exclusive.
+
+    The lease may have been lost. Raises `LockError` if it has fewer permits than `settings` asks
+    for.
+    """
     leases, key = _leases_of(runner), session.encode(settings.key)
     for mode in {settings.mode, ()}:
         lease = leases.get((session, key, mode))
         if not lease or not lease.holds:
             continue
-        # Under another tenant's prefix, the same name is another lock.
+        # A client may add a prefix for each tenant, so the same name can lead to a different lock
+        # now.
         if not session.may_change_keys or not lease.is_held or await is_visible(lease):
             if mode and settings.permits > lease.permits:
                 lease.check()

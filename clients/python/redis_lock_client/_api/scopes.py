@@ -1,7 +1,7 @@
-"""Under which owner a thread or task asks.
+"""Chooses the owner name under which a thread or task asks for a lock.
 
-The nested `with` blocks of a thread or task share an owner, so that the server sees their
-deadlocks. A lock from `acquire()` may be handed to another thread, and has an owner to itself.
+The nested `with` blocks of a thread or task share an owner, so that the server can detect their
+deadlocks. A lock from `acquire()` may be handed to another thread, so it gets an owner of its own.
 """
 
 import os
@@ -20,22 +20,23 @@ from .callers import Caller
 @dataclass(eq=False)
 class Owner:
     name: Name = field(default_factory=default_owner)
-    # False once the server may have a stray place or grant, which would look like a deadlock.
+    # This turns False once the server may still have a queue entry or a grant for this owner.
+    # Reusing the name could then cause a false deadlock error.
     is_reusable: bool = True
 
 
 @dataclass(eq=False)
 class Block:
-    # Weak, so that the lock of a block which was dropped without its end expires.
+    # The reference is weak, so that the lock expires if the block is dropped without exiting.
     lease: weakref.ref[Lease]
-    # None if no other block may use its owner.
+    # The owner that nested blocks may share with this one, or None if they must not.
     owner: Owner | None
     may_be_share: bool
 
 
 @dataclass(eq=False)
 class Scope:
-    """The open blocks of one thread or task."""
+    """The open `with` blocks of one thread or task."""
 
     caller: Caller
     pid: int = field(default_factory=os.getpid)
@@ -47,7 +48,9 @@ class Scope:
             owner, is_share, _ = same_lock[0]
             needed = settings.permits + sum(permits for _, _, permits in same_lock)
             has_room = settings.limit is None or needed <= settings.limit
-            # One more share is no deadlock, but an owner can have only one.
+            # A further shared hold that fits needs a new owner, because the server allows one share
+            # per owner. Otherwise reuse the holder's owner, so that the server reports the
+            # deadlock.
             return Owner() if is_share and settings.mode and has_room else owner
         if not self.owner.is_reusable:
             self.owner = Owner()
@@ -63,7 +66,9 @@ class Scope:
         ]
 
     def has_hidden_deadlock(self, session: Session, owner: Owner, settings: Settings) -> bool:
-        """Whether a new block would wait for an open one, without the server finding out."""
+        """Whether a new block would wait for an enclosing one, in a way that the server cannot
+        detect.
+        """
         if not self.blocks or session.may_change_keys:
             return False
         for block in self.blocks.get(session.encode(settings.key), []):
@@ -76,7 +81,7 @@ class Scope:
         return False
 
     def enter(self, lease: Lease, owner: Owner | None, may_be_share: bool) -> Callable[[], None]:
-        """Notes a block, and returns the function that ends it."""
+        """Records an open block, and returns a function that removes it."""
         key, block = lease.holder.key, Block(weakref.ref(lease), owner, may_be_share)
         same_lock = self.blocks.setdefault(key, [])
         same_lock.append(block)
@@ -90,14 +95,14 @@ class Scope:
         return leave
 
 
-# Not thread-local: web frameworks enter the blocks of unrelated requests on one pooled thread,
-# each in its own context.
+# This is a context variable, not a thread-local, because web frameworks enter the blocks of
+# unrelated requests on one pooled thread.
 _scope: ContextVar[Scope | None] = ContextVar("redis_lock_scope", default=None)
 
 
 def scope_of(caller: Caller) -> Scope:
     scope = _scope.get()
-    # A child task or process inherits the variable, but runs beside its parent.
+    # A child task or forked process inherits the variable, but needs a scope of its own.
     if not scope or not scope.blocks or scope.caller is not caller or scope.pid != os.getpid():
         scope = Scope(caller)
         _scope.set(scope)

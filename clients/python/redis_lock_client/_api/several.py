@@ -1,4 +1,4 @@
-"""What `MultiLock` and `AsyncMultiLock` have in common: single locks, taken in one order."""
+"""The base class of `MultiLock` and `AsyncMultiLock`, which take single locks in a fixed order."""
 
 import copy
 import dataclasses
@@ -57,10 +57,10 @@ class BaseMultiLock:
                 failover_timeout=failover_timeout,
             )
 
-        # The class of an enum is both.
+        # An enum class is both callable and iterable, and counts as a list of keys.
         if callable(keys) and not isinstance(keys, Iterable):
             self._keys_function = keys
-            # This lock checks the settings, and refuses every use but that as a decorator.
+            # This placeholder lock checks the settings, and refuses any use except as a decorator.
             self._set_locks([PLACEHOLDER], lambda _: lock_of(keys))
         else:
             self._set_locks(keys, lock_of)
@@ -80,7 +80,7 @@ class BaseMultiLock:
         self._settings = self._locks[0]._settings
 
     def _for_call(self: Self, arguments: tuple[object, ...], keywords: dict[str, object]) -> Self:
-        """The lock for one call of a decorated function."""
+        """Returns the lock to use for one call of a decorated function."""
         if self._keys_function is None:
             return self
         lock = copy.copy(self)
@@ -126,7 +126,8 @@ class BaseMultiLock:
                 if settings.owner:
                     settled_at = runtime.now() + (settings.keep_ms + settings.ttl_ms) / 1000
             except Deadlock:
-                # The server may still have a key or a place of the last round, under the same name.
+                # With a named owner, the server may still have a grant or queue entry from the
+                # previous round, and report a false deadlock. Retry until those must have expired.
                 if runtime.now() >= settled_at:
                     raise
                 refusals += 1
@@ -161,7 +162,8 @@ class BaseMultiLock:
 
 
 class _EarlierKeyLost(Exception):
-    # Set unless the server has said that the key is gone. Only then may the call be busy.
+    # The error that kept the key from being renewed, or None if the server said that the key is
+    # gone. Only in the second case may the call report that the lock is busy.
     outage: Exception | None = None
 
 
@@ -212,7 +214,8 @@ class _Round:
             self._on_loss(settings.key)
 
     def _on_loss(self, key: Name) -> None:
-        # Without time to start over, the last request goes on: it tells busy from unreachable.
+        # If no time is left to start over, let the pending request finish. Its result shows whether
+        # the lock is busy or the server is unreachable.
         if self._entry and self._session.runtime.now() < self._deadline:
             self._loss = _EarlierKeyLost(repr(key))
             self._entry.fail(self._loss)
@@ -237,13 +240,14 @@ class _Round:
         try:
             await release_all(held, max(patience, 0.0))
         except Exception as failure:
-            # The release goes on in the background, and the caller needs the first error.
+            # Ignore a failed release, because the caller needs the original error. A transient
+            # failure is retried in the background.
             if not self._session.library.is_own(failure):
                 raise
 
 
 async def release_all(held: Held, patience: float | None = None) -> bool:
-    """Releases side by side, and all keys even if one fails."""
+    """Releases all keys concurrently, and goes on with the others if one release fails."""
     was_held, failures = True, []
     try:
         for lock, hold in held:

@@ -1,4 +1,7 @@
-"""Reads what a suspended task is doing. Only the garbage collector's view shows all of that."""
+"""Finds out what a suspended task is doing.
+
+Some of that state has no public attribute, and is read through `gc.get_referents`.
+"""
 
 import asyncio
 import gc
@@ -46,13 +49,16 @@ def is_with_consumer(task: asyncio.Task[Any], iterations: list[Iteration]) -> bo
 
 
 def is_cleaning_up(awaited: object, old_error: BaseException | None) -> bool:
-    """Whether a task, or what it awaits, is handling a cancellation or a loss other than this."""
+    """Whether a task, or something that it awaits, is handling a cancellation or a `LockLost`.
+
+    `old_error` and the errors that led to it do not count.
+    """
     if isinstance(awaited, asyncio.Future):
         if awaited.cancelled():
             return True
         if isinstance(awaited, asyncio.Task):
             return is_cleaning_up(awaited.get_coro(), old_error)
-        # The future of gather() has children.
+        # The future that `asyncio.gather` returns lists its tasks in `_children`.
         children = getattr(awaited, "_children", ())
         return bool(children) and all(
             child.done() or is_cleaning_up(child, old_error) for child in children
@@ -65,12 +71,15 @@ def is_cleaning_up(awaited: object, old_error: BaseException | None) -> bool:
 
 
 def _handled_by(awaited: object) -> list[BaseException]:
-    """The cancellations and losses that a coroutine refers to, other than by a variable."""
+    """Returns the cancellations and losses that a coroutine is handling in `except` or `finally`.
+
+    Those are the exceptions that it refers to other than through a local variable.
+    """
     parts = gc.get_referents(awaited)
     errors: list[BaseException] = [
         part for part in parts if isinstance(part, (asyncio.CancelledError, LockLost))
     ]
-    # Before Python 3.11 the variables are referents of the frame instead.
+    # From Python 3.11 on, a coroutine's referents include its local variables, so remove those.
     if errors and sys.version_info >= (3, 11) and (frame := _frame_of(awaited)):
         in_cells = frame.f_code.co_cellvars + frame.f_code.co_freevars
         for name, value in frame.f_locals.items():
@@ -98,7 +107,8 @@ def _awaited_by(awaited: object) -> Any:
         return awaited.ag_await
     if inspect.isgenerator(awaited) and awaited.gi_yieldfrom is not None:
         return awaited.gi_yieldfrom
-    # What is left are the iterators by which futures and generators are awaited.
+    # Anything else is an iterator that wraps a future or an async generator. Find the wrapped
+    # object.
     parts = gc.get_referents(awaited)
     return next(
         (part for part in parts if inspect.isawaitable(part) or inspect.isasyncgen(part)), None

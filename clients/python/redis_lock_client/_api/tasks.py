@@ -43,7 +43,11 @@ class AsyncLock(BaseLock):
         return True
 
     async def try_acquire(self, wait: float | timedelta | None = None) -> bool:
-        """Returns False if the lock is busy. Asks once, unless it or the lock has a `wait`."""
+        """Tries to acquire the lock, and returns False if it is busy.
+
+        It waits for `wait` seconds, by default for the lock's own `wait`. If neither is set, it
+        does not wait.
+        """
         return await self._try_acquire(wait)
 
     async def release(self) -> bool:
@@ -52,7 +56,7 @@ class AsyncLock(BaseLock):
         return hold is None or await self._release_hold(hold)
 
     async def extend(self, ttl: float | timedelta) -> None:
-        """Makes the lease end `ttl` seconds from now. A renewed lock goes on with that `ttl`."""
+        """Makes the lease end `ttl` seconds from now. Later renewals use this `ttl` too."""
         await self._lease().extend(check_milliseconds("ttl", ttl))
 
     async def guard(self, command: str, *arguments: Name) -> Any:
@@ -60,12 +64,18 @@ class AsyncLock(BaseLock):
         return await guards.guard(self._client, self._lease(), (command, *arguments))
 
     async def export(self) -> str:
-        """Ends the hold here without a release, and returns a handle for `resume`."""
+        """Stops holding the lock in this process, and returns a handle for `resume`.
+
+        The lock stays taken on the server, but nothing renews it until it is resumed.
+        """
         return await self._export()
 
     @classmethod
     async def resume(cls: type[Self], client: Client | Quorum, handle: str | bytes) -> Self:
-        """Returns the exported lock, held, or raises `LockLost`. Resume a handle only once."""
+        """Takes over a lock from `export`, and returns it as a held lock object.
+
+        Raises `LockLost` if the lock has ended meanwhile. Resume a handle only once.
+        """
         return await cls._resume(client, handle)
 
     async def inspect(self) -> LockInfo:
@@ -73,7 +83,10 @@ class AsyncLock(BaseLock):
         return await inspection.inspect(self._session(), self._settings.key)
 
     async def force_release(self, grant: Grant) -> bool:
-        """Ends one of the grants that `inspect` showed. Returns False if it has ended already."""
+        """Releases a grant that `inspect` returned, whoever holds it.
+
+        Returns False if that grant has already ended.
+        """
         return await inspection.force_release(self._session(), grant)
 
     def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
@@ -85,7 +98,8 @@ class AsyncLock(BaseLock):
         if task is None:
             raise RuntimeError("AsyncLock must be used inside a task")
         hold = await self._enter()
-        # After a re-entry, the outermost block is the one to cancel.
+        # If this is a re-entry, an outer block has set `on_loss` already, and that block handles
+        # the cancellation.
         if not hold.lease.on_loss:
             canceller = Canceller(task)
             hold.lease.on_loss = canceller.cancel
@@ -105,12 +119,19 @@ class AsyncMultiLock(BaseMultiLock):
     _lock_class = AsyncLock
 
     async def acquire(self) -> bool:
-        """Waits for all keys and returns True, or raises a `LockError` and holds none."""
+        """Waits for all keys and returns True.
+
+        If it raises, as with `LockBusy`, no key stays held.
+        """
         await self._acquire(self._settings.wait)
         return True
 
     async def try_acquire(self, wait: float | timedelta | None = None) -> bool:
-        """Returns False if a key is busy. Asks once, unless it or the lock has a `wait`."""
+        """Tries to acquire all keys, and returns False if one is busy.
+
+        It waits for `wait` seconds, by default for the lock's own `wait`. If neither is set, it
+        does not wait.
+        """
         return await self._try_acquire(wait)
 
     async def release(self) -> bool:
@@ -146,6 +167,9 @@ class AsyncMultiLock(BaseMultiLock):
 
 
 async def aclose(client: Client | Quorum) -> None:
-    """`close` for an asyncio client."""
+    """Makes all current and future acquisitions through this asyncio client raise `LockClosed`.
+
+    Locks that are held stay held until their release, and the client itself stays open.
+    """
     session = session_of(client, AsyncioRuntime)
     await waiters_of(client).close(session)

@@ -64,7 +64,11 @@ class Lock(BaseLock):
         return True
 
     def try_acquire(self, wait: float | timedelta | None = None) -> bool:
-        """Returns False if the lock is busy. Asks once, unless it or the lock has a `wait`."""
+        """Tries to acquire the lock, and returns False if it is busy.
+
+        It waits for `wait` seconds, by default for the lock's own `wait`. If neither is set, it
+        does not wait.
+        """
         return self._acquire_interruptibly(self._try_acquire(wait))
 
     def release(self) -> bool:
@@ -78,7 +82,7 @@ class Lock(BaseLock):
             raise
 
     def extend(self, ttl: float | timedelta) -> None:
-        """Makes the lease end `ttl` seconds from now. A renewed lock goes on with that `ttl`."""
+        """Makes the lease end `ttl` seconds from now. Later renewals use this `ttl` too."""
         run(self._lease().extend(check_milliseconds("ttl", ttl)))
 
     def guard(self, command: str, *arguments: Name) -> Any:
@@ -86,12 +90,18 @@ class Lock(BaseLock):
         return run(guards.guard(self._client, self._lease(), (command, *arguments)))
 
     def export(self) -> str:
-        """Ends the hold here without a release, and returns a handle for `resume`."""
+        """Stops holding the lock in this process, and returns a handle for `resume`.
+
+        The lock stays taken on the server, but nothing renews it until it is resumed.
+        """
         return run(self._export())
 
     @classmethod
     def resume(cls: type[Self], client: Client | Quorum, handle: str | bytes) -> Self:
-        """Returns the exported lock, held, or raises `LockLost`. Resume a handle only once."""
+        """Takes over a lock from `export`, and returns it as a held lock object.
+
+        Raises `LockLost` if the lock has ended meanwhile. Resume a handle only once.
+        """
         return run(cls._resume(client, handle))
 
     def inspect(self) -> LockInfo:
@@ -99,7 +109,10 @@ class Lock(BaseLock):
         return run(inspection.inspect(self._session(), self._settings.key))
 
     def force_release(self, grant: Grant) -> bool:
-        """Ends one of the grants that `inspect` showed. Returns False if it has ended already."""
+        """Releases a grant that `inspect` returned, whoever holds it.
+
+        Returns False if that grant has already ended.
+        """
         return run(inspection.force_release(self._session(), grant))
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
@@ -126,7 +139,7 @@ class Lock(BaseLock):
         try:
             return run(acquiring)
         except BaseException:
-            # A signal can interrupt the very last step, too.
+            # A signal can arrive after the hold has been recorded. Release the hold in that case.
             if (hold := self._holds.own()) and hold is not before:
                 self._holds.drop_block(hold)
                 run(self._release_hold(hold))
@@ -154,12 +167,19 @@ class MultiLock(BaseMultiLock):
     _lock_class = Lock
 
     def acquire(self) -> bool:
-        """Waits for all keys and returns True, or raises a `LockError` and holds none."""
+        """Waits for all keys and returns True.
+
+        If it raises, as with `LockBusy`, no key stays held.
+        """
         self._acquire_interruptibly(self._acquire(self._settings.wait))
         return True
 
     def try_acquire(self, wait: float | timedelta | None = None) -> bool:
-        """Returns False if a key is busy. Asks once, unless it or the lock has a `wait`."""
+        """Tries to acquire all keys, and returns False if one is busy.
+
+        It waits for `wait` seconds, by default for the lock's own `wait`. If neither is set, it
+        does not wait.
+        """
         return self._acquire_interruptibly(self._try_acquire(wait))
 
     def release(self) -> bool:
@@ -198,7 +218,7 @@ class MultiLock(BaseMultiLock):
 
 
 def close(client: Client | Quorum) -> None:
-    """Fails the present and future waiters of a client with `LockClosed`.
+    """Makes all current and future acquisitions through this client raise `LockClosed`.
 
     Locks that are held stay held until their release, and the client itself stays open.
     """

@@ -1,1 +1,1 @@
-"""A granted lock: held, then lost or released."""
+"""A lock after its grant: renewal, loss, release, and the events that report them."""

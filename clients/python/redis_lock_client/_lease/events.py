@@ -22,9 +22,10 @@ NOT_PLAIN = (
 
 @dataclass(frozen=True)
 class AcquisitionEnded:
-    """A call has got its lock or has failed to, after waiting for `seconds`.
+    """The event for a call that has got its lock, or has failed to, after waiting for `seconds`.
 
-    `token` is None unless the lock was granted. Otherwise `error` is what ended the wait.
+    If the lock was granted, `token` is its fencing token and `error` is None. Otherwise `token` is
+    None, and `error` is the exception that ended the wait.
     """
 
     key: Name
@@ -36,7 +37,7 @@ class AcquisitionEnded:
 
 @dataclass(frozen=True)
 class HoldEnded:
-    """This process has stopped holding a lock, `seconds` after the grant.
+    """The event for a lock that this process has stopped holding, `seconds` after its grant.
 
     `cause` says why the lock was lost or abandoned, and is None for the other outcomes.
     """
@@ -50,7 +51,8 @@ class HoldEnded:
 
 Event = AcquisitionEnded | HoldEnded
 
-# Each change is a single operation, so threads and signal handlers need no mutex.
+# Each change to this dictionary is one atomic operation, so threads and signal handlers need no
+# mutex.
 listeners: dict[object, Callable[[Event], object]] = {}
 
 
@@ -81,7 +83,8 @@ def deliver_here(event: Event) -> None:
     A signal handler or a finalizer may have interrupted a listener that holds a mutex, as those of
     OpenTelemetry do. A second call on the same thread would then deadlock.
     """
-    # The stack is searched because a signal could leave a flag set for ever.
+    # Search the stack instead of setting a flag, which a signal's exception could leave set for
+    # ever.
     frame = inspect.currentframe()
     while frame and frame.f_code is not _call_listeners.__code__:
         frame = frame.f_back
@@ -96,7 +99,10 @@ def deliver_later(event: Event) -> None:
 
 
 def _call_listeners(event: Event, logged: type[BaseException]) -> None:
-    """Logs exceptions of the class `logged`. Raises any other after all listeners have run."""
+    """Calls each listener, and logs exceptions of the class `logged`.
+
+    Any other exception is raised after all listeners have run.
+    """
     interrupt = None
     for listener in listeners.copy().values():
         try:

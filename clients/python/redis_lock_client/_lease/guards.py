@@ -21,8 +21,9 @@ async def guard(client: Any, lease: Lease, command: Sequence[Name]) -> Any:
     arguments = [session.encode(check_name("each argument of guard", each)) for each in command]
     lease.check()
     if session.may_change_keys:
-        # Such a client would prefix the lock and miss the command's keys, which stand further back.
-        # Without it the token matches only if the lock's key is unchanged.
+        # Bypass a client that may add a prefix: it would prefix the lock's key, but not the keys of
+        # the guarded command. The bypass is safe, because the token matches only if the client
+        # leaves the lock's key unchanged.
         session = own_session_of(client, type(session.runtime))
         holder = session.holder(holder.name)
     guarded: Command = ("LOCK.GUARD", holder.key, lease.token, *arguments)

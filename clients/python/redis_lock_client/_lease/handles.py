@@ -1,4 +1,4 @@
-"""A held lock as a string, which the packages of all languages can resume."""
+"""Exports a held lock as a string, the handle, which any language's package can resume."""
 
 import math
 import re
@@ -69,7 +69,9 @@ async def resume(session: Session, handle: Handle) -> Lease:
 
 
 def _name_of(session: Session, key: bytes) -> Name:
-    """Text where that is the same key, since a client that adds a prefix expects text."""
+    """Returns the key as text if that encodes to the same bytes, because clients that add a prefix
+    expect text.
+    """
     try:
         return key.decode() if session.encode(key.decode()) == key else key
     except UnicodeError:

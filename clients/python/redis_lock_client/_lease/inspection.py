@@ -1,4 +1,4 @@
-"""Looks at a lock, and releases it, without holding it."""
+"""Inspects or force-releases a lock that the caller need not hold."""
 
 from .._info import Grant, LockInfo
 from .._protocol.commands import Name
@@ -24,6 +24,9 @@ async def force_release(session: Session, grant: Grant) -> bool:
 
 
 async def is_visible(lease: Lease) -> bool:
-    """Whether the caller finds a lease under its name, through a client that may change keys."""
+    """Asks the server whether the lease's name still leads to this lease.
+
+    With a client that adds a prefix, it may lead to another key now.
+    """
     info = await inspect(lease.session, lease.holder.name)
     return any(grant.token == lease.token for grant in info.grants)

@@ -1,4 +1,7 @@
-"""A granted lock: held, then released or lost. It belongs to no thread or task."""
+"""A granted lock, from its grant until it is released or lost.
+
+A lease belongs to no thread or task.
+"""
 
 import contextlib
 import enum
@@ -16,7 +19,7 @@ from .release import GONE, Release
 from .term import Term
 from .watch import Watch
 
-# How often a caller looks whether the renewal before its own has ended.
+# How many seconds a caller sleeps between checks whether the renewal in flight has ended.
 TURN_POLL = 0.005
 MAX_HOLD_OVER = "its maximum hold is over"
 FIXED_LEASE_OVER = "its fixed lease ended"
@@ -39,10 +42,10 @@ class Lease:
         self.holder = holder
         self.token = token
         self.term = term
-        # Called in the background, and must not block.
+        # Called when the lock is lost, usually from a background thread or task. It must not block.
         self.on_loss: Callable[[], None] | None = None
-        # A ticket for the first hold and for each re-entry. Unlike a count, a set lets a release
-        # that a signal has interrupted be done again.
+        # One ticket for the first hold, and one for each re-entry. Unlike a counter, a set makes it
+        # safe to repeat a release that a signal has interrupted.
         self.holds: set[object] = set()
         self._has_run_release = False
         self._ahead: Release | None = None
@@ -50,13 +53,15 @@ class Lease:
         self._due = 0.0
         # Whether the server has said that it no longer has the lock.
         self._is_gone = False
-        # The one attempt in flight: a renewal replaces the lease, so their order matters.
+        # The renewal in flight. There is at most one, because each renewal replaces the lease, so
+        # their order matters.
         self._renewal: Request | None = None
-        # How many callers renew by themselves, in place of the scheduler.
+        # How many callers are renewing the lease themselves, to extend or export it. The scheduler
+        # does not renew meanwhile.
         self._renewing_callers = 0
         self._failures = 0
         self._cause: Exception | None = None
-        # Why the lock was lost, as it was first found.
+        # Why the lock was lost. The first reason that is found stays.
         self._reason: str | None = None
 
     @property
@@ -68,14 +73,17 @@ class Lease:
 
     @property
     def seems_held(self) -> bool:
-        """`is_held` without the mutex, so a reply that is being noted may not count yet."""
+        """`is_held` without the mutex.
+
+        It may miss a renewal that another thread is recording right now.
+        """
         if self.session.is_inherited:
             return False
         return self._state is State.HELD and self.session.runtime.now() < self.term.end
 
     @property
     def is_lost(self) -> bool:
-        """Whether a loss has been found, by the release at the latest."""
+        """Whether a loss has been detected, either during the hold or by the release."""
         return self._reason is not None
 
     def check(self) -> None:
@@ -83,7 +91,7 @@ class Lease:
             raise self.loss_error(f"{self.holder.name!r} is no longer held")
 
     def loss_error(self, text: str) -> LockLost:
-        """The error for a lease that has ended, with the reason if that was a loss."""
+        """Builds a `LockLost` with this text, followed by the reason for the loss if there is one."""
         self._note_expiry()
         error = LockLost(f"{text}: {self._reason}" if self._reason else text)
         if self._cause:
@@ -91,7 +99,10 @@ class Lease:
         return error
 
     def outage(self) -> Exception | None:
-        """For a lease that has ended without the server saying so: why it was not renewed."""
+        """Returns the error that kept this lease from being renewed.
+
+        Returns None if the lease is held or being released, or if the server said that it is gone.
+        """
         if self._is_gone or self._ahead or self.is_held:
             return None
         return self.session.failure(f"renewing {self.holder.name!r}", self._cause)
@@ -113,7 +124,7 @@ class Lease:
             await self._renew_as_caller(ttl_ms)
 
     async def detach(self) -> None:
-        """Ends the lease in this process, and leaves it whole on the server for another one."""
+        """Stops the lease in this process but leaves it on the server, so that it can be exported."""
         self.check()
         await self.session.check_can_wait()
         with self._renewing_as_caller():
@@ -132,9 +143,10 @@ class Lease:
                 self.stop()
 
     def release_ahead(self, patience: float | None) -> None:
-        """Sends what `release` will wait for, so that several leases end side by side.
+        """Sends the release now, so that several leases can be released concurrently.
 
-        Only for a lease that is not re-entered and has no minimum hold.
+        `release` must still be called, and waits for the reply. The lease must not be re-entered or
+        have a minimum hold.
         """
         if self.session.is_inherited:
             return
@@ -167,7 +179,8 @@ class Lease:
                 and self.term.hold_ms(self.session.runtime.now())
             ):
                 await self._wait_for_turn()
-            # The server may still have a lease that is over here, but nobody waits for that reply.
+            # Release even a lease that has expired here, because the server may still have it. In
+            # that case do not wait for the reply.
             release = self._ahead or self._release()
             loss = await release.run(self.term.end if was_held else 0.0, patience)
         except BaseException as error:
@@ -188,7 +201,10 @@ class Lease:
         return loss is None
 
     def abandon(self, ticket: object) -> None:
-        """Ends a hold in the background, however far an interrupted release has come."""
+        """Ends a hold in the background.
+
+        This is safe after a release that was interrupted at any point.
+        """
         self._start_release(ticket)
         if not self.holds:
             outcome: HoldOutcome = "lost" if self._reason else "abandoned"
@@ -209,7 +225,10 @@ class Lease:
             return request
 
     def release_later(self, ticket: object) -> bool:
-        """`release` for a caller that cannot wait. Returns whether the lock seems to be held."""
+        """Releases in the background, for a caller that cannot wait.
+
+        Returns whether the lock was still held, as far as this process knows.
+        """
         if self.session.is_inherited:
             return False
         runtime = self.session.runtime
@@ -220,7 +239,9 @@ class Lease:
         return was_held
 
     async def _release_unattended(self, ticket: object) -> None:
-        """Lasts until the reply, so that the end of the process can wait for the release."""
+        """Releases, and waits briefly for the reply, so that the exit of the process can wait for
+        this job.
+        """
         with self.session.runtime.mutex:
             if not (was_held := self.is_held):
                 self.lose(self._why_expired())
@@ -251,7 +272,10 @@ class Lease:
                 self._renewal.finish(InterruptedError("the lease has ended"))
 
     def note_gone(self) -> None:
-        """Makes `is_held` false at once, from any thread. `lose` has to follow."""
+        """Makes `is_held` false at once.
+
+        Any thread may call this, and must arrange for `lose` to follow.
+        """
         with self.session.runtime.mutex:
             self._note_loss(GONE)
             self._is_gone, self.term.end = True, 0.0
@@ -276,18 +300,23 @@ class Lease:
             elif self.term.needs_renewal:
                 self.session.transport.send(self._begin_renewal(None))
             else:
-                # Only now, since each end needs a timer of its own and most leases never get here.
+                # Schedule the expiry only now. Each expiry needs a timer of its own, and most
+                # leases are released before this point.
                 self._wake_at(self.term.end)
 
     def _note_loss(self, reason: str) -> str:
-        """Returns the reason that counts. A server also lacks a lock whose maximum hold is over."""
+        """Records why the lock was lost, and returns the first recorded reason.
+
+        If the maximum hold is over, that is the reason, even if the server only said that the lock
+        is gone.
+        """
         if not self._reason:
             is_over = self.term.is_max_hold_over(self.session.runtime.now())
             self._reason = MAX_HOLD_OVER if is_over else reason
         return self._reason
 
     def _note_expiry(self) -> None:
-        """For a caller that finds the end of the lease before its timer does."""
+        """Records the loss if the lease has expired but its timer has not fired yet."""
         is_expired = self._state is State.HELD and self.session.runtime.now() >= self.term.end
         if is_expired and not self.session.is_inherited:
             self._note_loss(self._why_expired())
@@ -369,7 +398,8 @@ class Lease:
     def _on_renewal(self, renewal: Request, asked_ms: int, is_extension: bool) -> None:
         with self.session.runtime.mutex:
             self._renewal = None
-            # A late reply revives nothing: the work may have seen the loss already.
+            # A late reply must not revive the lease, because the application may have seen the loss
+            # already.
             if not self.is_held:
                 return
             if isinstance(renewal.reply, Exception):
@@ -388,7 +418,11 @@ class Lease:
             self._schedule()
 
     def _follow_limit(self, error: Exception, asked_ms: int) -> bool:
-        """Returns whether the error names a limit that the next renewal, due at once, keeps to."""
+        """If the error says that the ttl exceeds the server's limit, lowers the ttl and renews at
+        once.
+
+        Returns whether it did.
+        """
         term, now = self.term, self.session.runtime.now()
         if not term.follows_limit:
             return False
@@ -413,7 +447,8 @@ class Lease:
     def _report_loss(self, reason: str) -> None:
         if on_loss := self.on_loss:
             on_loss()
-        # A release logs on its caller's thread, since the program may end right after it.
+        # During a release, log on the caller's thread, because the program may exit right
+        # afterwards.
         is_release = self._state is State.RELEASED
         warn = logger.warning if is_release else self.session.warnings.add
         warn("lock %s was lost: %s", self.holder.quoted_key, reason)

@@ -1,4 +1,4 @@
-"""Gives a lock back: at once, or at the end of its minimum hold."""
+"""Releases a lock, either at once or at the end of its minimum hold."""
 
 from .._protocol.commands import Holder
 from .._protocol.replies import describe, is_ttl_refusal, with_ttl
@@ -21,7 +21,10 @@ class Release:
         self._sent: Request | None = None
 
     def send(self, patience: float | None) -> None:
-        """Sends the request before `run`, unless only the caller's own thread can."""
+        """Sends the request in the background, ahead of `run`.
+
+        Does nothing if the client must be used on the caller's thread.
+        """
         borrowed = self._holder.borrowed
         if not borrowed or not borrowed.needs_callers_thread:
             self._sent = self._request()
@@ -29,16 +32,18 @@ class Release:
             self._session.transport.send(self._sent)
 
     async def run(self, end: float, patience: float | None) -> str | None:
-        """Returns why the lock counts as lost, or None. Waits for the reply until the lease's end.
+        """Releases the lock. Returns None if it was held to the end, or else why it counts as lost.
 
-        After `patience` seconds it raises the cause instead, and goes on in the background.
+        It waits for the reply until `end`, the end of the lease. If `patience` seconds pass first,
+        it raises, and the release goes on in the background.
         """
         until = end if patience is None else min(end, self._began + patience)
         transport, library = self._session.transport, self._session.library
         failures, cause = 0, None
         while hold_ms := self._term.hold_ms(self._runtime.now()):
             if self._holder.is_quorum:
-                # Its nodes never shorten a lease.
+                # A quorum's nodes never shorten a lease, so release by a timer when the minimum
+                # hold ends.
                 self.start()
                 return None
             command = self._holder.renew(self._token, hold_ms)
@@ -46,7 +51,8 @@ class Release:
             if not failures or self._runtime.now() < until:
                 await exchange(self._session, request, until)
             if is_ttl_refusal(request.reply):
-                # The server's limit has fallen. The lease stays as it is, and covers the hold.
+                # The server's ttl limit has been lowered. The existing lease stays, and covers the
+                # minimum hold.
                 return None
             if not isinstance(request.reply, Exception) or not library.is_transient(request.reply):
                 request.cause = cause
@@ -60,24 +66,31 @@ class Release:
             request = self._request()
             request.patience = patience
         await exchange(self._session, request, until, is_sent=bool(self._sent))
-        # An attempt without a reply may have cut the lease to the hold, which has ended since.
+        # Report no loss if the caller knows of one already (`end` is 0). Nor after a failed
+        # attempt, which may have cut the lease to the minimum hold, so that it has expired as
+        # intended.
         if not end or (failures and request.has_reply):
             return None
         return self._loss(request, until < end)
 
     def start(self) -> Request | None:
-        """Releases in the background, once the minimum hold is over. Returns what it sends now."""
+        """Releases in the background, once the minimum hold is over.
+
+        Returns the request that is sent right away, if there is one.
+        """
         transport, holder, term = self._session.transport, self._holder, self._term
         if not (hold_ms := term.hold_ms(self._runtime.now())):
             transport.send(release := self._request())
             return release
         renewal = None
         if not holder.is_quorum:
-            # The process may end before the timer. A late copy only keeps the lock for longer.
+            # Shorten the lease to the minimum hold, because the process may exit before the timer
+            # fires. If this renewal arrives late, it only keeps the lock for longer.
             command = holder.renew(self._token, hold_ms)
             renewal = Request(holder, command, Priority.RELEASE, term.hold_until)
             transport.send(renewal)
-        # A coordinator counts a token whose lease has ended as a loss. The owner is unique there.
+        # On a quorum, omit the token if the lease will have expired, or the coordinator would count
+        # a lost lease. The owner is unique there, so this is safe.
         has_token = not holder.is_quorum or term.end > term.hold_until
         self._runtime.call_later(hold_ms / 1000, lambda: transport.send(self._request(has_token)))
         return renewal

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from .._protocol.constants import CLAIM_DELAY, MIN_BACKOFF
 
-# More than the error of adding floats, in seconds.
+# A tolerance, in seconds, that exceeds the rounding error of adding floats.
 ROUNDING = 1e-6
 
 
@@ -18,11 +18,12 @@ class Term:
     ttl_ms: int
     is_fixed: bool
     hold_until: float
-    # The shortest renewal that got no reply: it may still arrive, and replace a longer one.
+    # The ttl of the shortest renewal that got no reply. That request may still arrive and replace a
+    # longer lease, so no longer lease is trusted.
     cap_ms: int | None = None
-    # Whether the ttl gives way to the server's limit.
+    # Whether the ttl may be lowered to the server's maximum.
     follows_limit: bool = False
-    # Until when the server certainly keeps the lock.
+    # The instant until which the server certainly keeps the lock.
     end: float = 0.0
     # When a fixed lease is meant to end.
     target: float = math.inf
@@ -30,7 +31,8 @@ class Term:
     is_claimed: bool = True
     # The end of the maximum hold, beyond which no lease is asked for.
     max_hold_deadline: float = math.inf
-    # Whether the lease is the last of the maximum hold. Over a quorum it ends before the deadline.
+    # Whether this lease reaches the end of the maximum hold, and so is not renewed. On a quorum it
+    # ends a little before that deadline.
     is_last: bool = False
 
     @property
@@ -45,11 +47,15 @@ class Term:
         return now >= self.max_hold_deadline or (self.is_last and now >= self.end)
 
     def allowed_ms(self, now: float, ms: int) -> int:
-        """As much of a lease as the maximum hold has room for."""
+        """Returns `ms`, cut to the time that is left of the maximum hold."""
         return max(math.ceil(min((self.max_hold_deadline - now) * 1000, ms)), 1)
 
     def note_reach(self, sent: float, asked_ms: int) -> None:
-        """A confirmed request for the whole rest is the last, though a quorum grants less."""
+        """Marks the lease as the last one if the confirmed request covered the rest of the maximum
+        hold.
+
+        This goes by the time that was asked for, because a quorum grants a little less.
+        """
         self.is_last = sent + self._capped(asked_ms) / 1000 + ROUNDING >= self.max_hold_deadline
 
     def start(self, sent: float, granted_ms: int) -> None:
@@ -59,7 +65,10 @@ class Term:
         self.confirm(sent, granted_ms)
 
     def start_unclaimed(self, now: float, left: float) -> None:
-        """Notes a grant that came in a notification."""
+        """Starts a provisional lease for a grant that came in a notification.
+
+        An early renewal confirms it.
+        """
         if self.is_fixed:
             self.target = now + self.ttl_ms / 1000
         self.end, self.is_claimed = now + left, False
@@ -74,7 +83,7 @@ class Term:
         self.renew_at = _round_down(sent + span / 3, self._capped(self.ttl_ms) / 30_000)
 
     def shorten(self, now: float, asked_ms: int) -> None:
-        """Notes that a renewal is about to be sent."""
+        """Makes `end` earlier if a renewal that is about to be sent would shorten the lease."""
         if (end := now + asked_ms / 1000) + ROUNDING < self.end:
             self.is_last = False
         self.end = min(self.end, end)
@@ -92,7 +101,7 @@ class Term:
         return min(max(math.ceil((self.target - now) * 1000), 1), self.ttl_ms)
 
     def hold_ms(self, now: float) -> int:
-        """What is left of the minimum hold."""
+        """Returns how many milliseconds are left of the minimum hold."""
         return (
             min(math.ceil((self.hold_until - now) * 1000), self.ttl_ms)
             if now < self.hold_until
@@ -104,5 +113,7 @@ class Term:
 
 
 def _round_down(instant: float, step: float) -> float:
-    """Lets leases of about the same age share a timer and a pipeline."""
+    """Rounds down to a multiple of `step`, so that leases of similar age share a timer and a
+    pipeline.
+    """
     return instant // step * step

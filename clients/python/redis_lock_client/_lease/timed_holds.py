@@ -31,7 +31,10 @@ class TimedHold:
             self.move_end(end)
 
     def move_end(self, end: float) -> None:
-        """Notes a new end of the lease, or with 0 that the server no longer has the lock."""
+        """Records a new end of the lease.
+
+        An `end` of 0 means that the server no longer has the lock.
+        """
         with self._session.runtime.mutex:
             if self not in _holds.get(self._name, ()):
                 return

@@ -11,9 +11,10 @@ from .events import AcquisitionEnded, AcquisitionOutcome, HoldEnded, HoldOutcome
 
 
 class Watch:
-    """Created only if there is a listener.
+    """The state behind the events of one acquisition. It is created only if there is a listener.
 
-    A watch must not refer to the lease, which expires once the application has dropped its lock object.
+    A watch must not refer to its lease, which has to become garbage when the application drops the
+    lock object.
     """
 
     def __init__(self, session: Session, key: Name) -> None:
@@ -22,16 +23,20 @@ class Watch:
         self._asked_at = self._granted_at = session.runtime.now()
         self._token = 0
         self._is_announced = False
-        # A release, a timer and a signal handler can each find an end. The first entry counts.
+        # A release, a timer and a signal handler may each report an end. The first entry counts.
         self._endings: list[HoldEnded] = []
-        # Gets one item after the event of the grant. Whoever pops the item delivers the hold's end.
+        # This gets one item once the grant's event has been delivered. The thread that pops the
+        # item delivers the hold's event, so that happens only once and in order.
         self._may_deliver: list[None] = []
 
     def begin_hold(self, token: int) -> None:
         self._token, self._granted_at = token, self._session.runtime.now()
 
     def announce_grant(self) -> None:
-        """If this raises, as after Ctrl-C in a listener, the caller has to release the lock."""
+        """Delivers the event of the grant.
+
+        If this raises, as after Ctrl-C in a listener, the caller must release the lock.
+        """
         waited = self._granted_at - self._asked_at
         event = AcquisitionEnded(self._key, "granted", waited, self._token, None)
         try:
@@ -42,13 +47,17 @@ class Watch:
             self._deliver_ending(on_caller=False)
 
     def fail(self, error: BaseException, outcome: AcquisitionOutcome | None = None) -> None:
-        """Reports that the acquisition raises `error`. The outcome defaults to that of `error`."""
+        """Reports that the acquisition ends with `error`.
+
+        By default the outcome follows from the error's class.
+        """
         if self._is_announced:
             self.abandon(error)
             return
         waited = self._session.runtime.now() - self._asked_at
         event = AcquisitionEnded(self._key, outcome or _outcome_of(error), waited, None, error)
-        # The garbage collector closes a coroutine in the middle of unrelated code.
+        # `GeneratorExit` usually means that the garbage collector is closing the coroutine, in the
+        # middle of unrelated code.
         self._deliver(event, on_caller=not isinstance(error, GeneratorExit))
 
     def end(self, outcome: HoldOutcome, cause: str | None = None, on_caller: bool = False) -> None:
@@ -58,7 +67,7 @@ class Watch:
         self._deliver_ending(on_caller)
 
     def abandon(self, error: BaseException) -> None:
-        """Reports that `error` has kept the holder from confirming a release."""
+        """Reports that the hold was given up because of `error`, without a confirmed release."""
         # After a signal's exception the release may still be unsent, and no listener may delay it.
         is_sent = isinstance(error, Exception) and self._session.library.is_own(error)
         self.end("abandoned", describe(error), on_caller=is_sent)
@@ -77,7 +86,8 @@ class Watch:
     def _deliver(self, event: events.Event, on_caller: bool) -> None:
         if self._session.is_inherited or not events.listeners:
             return
-        # The caller may be a signal handler under the mutex, or a client's hook on a worker.
+        # Never call a listener under the mutex or on a worker. The caller may be a signal handler,
+        # or a hook of the Redis client.
         if on_caller and self._session.can_wait() and not is_package_thread():
             events.deliver_here(event)
         else:

@@ -1,4 +1,4 @@
-"""The commands about a lock, as docs/contributing/clients.md specifies them."""
+"""Builds the module's commands, as docs/contributing/clients.md specifies them."""
 
 import functools
 import json
@@ -8,14 +8,15 @@ from contextvars import Context, copy_context
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
-# What redis-py takes as the argument of a command.
+# The types that redis-py accepts as an argument of a command.
 Name = str | bytes | bytearray | memoryview | int | float
 Command = tuple[bytes | str | int, ...]
 
 WITHDRAW: Command = (b"QUEUE", 0)
 
 SIMPLE = frozenset({"LOCK.ACQUIRE", "LOCK.RELEASE"})
-# An idle socket takes a request with a key and an owner of so many bytes without blocking.
+# If the key and the owner together have at most this many bytes, an idle socket accepts the request
+# without blocking.
 SHORT = 2048
 
 
@@ -24,7 +25,10 @@ def random_id() -> str:
 
 
 def default_owner() -> str:
-    """Tells operators which process holds a lock."""
+    """Returns a new, unique owner.
+
+    It contains the host name and process id, so that operators can find the holder.
+    """
     return _name_of_process(os.getpid()) + random_id()
 
 
@@ -34,16 +38,21 @@ def _name_of_process(pid: int) -> str:
 
 
 def is_simple(command: Command) -> bool:
-    """Whether a command is short, has no text but ASCII, and a reply of one line."""
+    """Whether a command suits `pack` and the direct path: it is short, its strings are ASCII, and
+    its reply is one line.
+    """
     return command[0] in SIMPLE and len(command[1]) + len(command[2]) <= SHORT  # type: ignore[arg-type]
 
 
 def pack(command: Command) -> bytes:
-    """For simple commands. Several times as fast as the libraries' encoders."""
+    """Encodes a command for which `is_simple` holds.
+
+    This is several times as fast as the libraries' encoders.
+    """
     return b"*%d\r\n%b" % (len(command), b"".join(map(_pack_word, command)))
 
 
-# A release repeats nearly all words of its acquisition.
+# The cache pays off because a release repeats nearly all words of its acquisition.
 @functools.lru_cache(512, typed=True)
 def _pack_word(word: bytes | str | int) -> bytes:
     data = word if isinstance(word, bytes) else str(word).encode()
@@ -56,7 +65,7 @@ def quote(key: bytes) -> str:
 
 @dataclass(slots=True)
 class Holder:
-    """The key, owner and ttl of a lock that is held or asked for, and the commands about it."""
+    """The key, owner and ttl of one lock, with methods that build its commands."""
 
     is_quorum: ClassVar[bool] = False
     _family: ClassVar[str] = "LOCK."
@@ -68,7 +77,7 @@ class Holder:
     name: Name
     # The adapter's `BorrowedClient`, if requests have to pass through the application's client.
     borrowed: Any = None
-    # The caller's variables, from which such a client may take its prefix.
+    # The caller's context variables, from which a borrowed client may read its key prefix.
     context: Context = field(default_factory=copy_context)
 
     @property
@@ -89,14 +98,20 @@ class Holder:
         return (f"{self._family}RELEASE", self.key, self.owner, *_token_option(token))
 
     def release_anew(self, token: int | None) -> Command:
-        """A release that the server tells from the holder's own, and from all but its retries."""
+        """Builds a release with a new request id, so that the server does not mistake it for a
+        resend of an earlier one.
+
+        A quorum takes no request id.
+        """
         return self.release(token) + (() if self.is_quorum else (b"REQID", random_id()))
 
     def info(self) -> Command:
         return (f"{self._family}INFO", self.key)
 
     def renewed_ms(self, reply: object, asked_ms: int) -> int:
-        """For how long the reply to a renewal confirms the lease: 0 if the lock is lost."""
+        """Returns how many milliseconds of lease a renewal's reply confirms, or 0 if the lock is
+        lost.
+        """
         return asked_ms if reply == 1 else 0
 
 

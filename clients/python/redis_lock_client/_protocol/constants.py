@@ -9,10 +9,10 @@ MIN_BACKOFF = 0.05
 MAX_BACKOFF = 1.0
 IN_FLIGHT = 256
 CONNECTIONS = 4
-# Longer than the renewal interval of the default lease.
+# This exceeds the renewal interval of the default lease, so that a holder keeps its connection.
 CONNECTION_IDLE = 12.0
 QUORUM_CONNECTIONS = 64
-# So many of them are never taken by acquisitions.
+# This many of a quorum's connections are reserved for renewals and releases.
 QUORUM_RESERVE = 16
 QUORUM_IDLE = 10.0
 LOOKUP_INTERVAL = 1.0
@@ -21,7 +21,7 @@ REFUSED_SUBSCRIPTION = 30.0
 CLAIM_DELAY = 0.1
 MAX_NUMBER = 2**53 - 1
 
-# Ends the name of a channel whose notifications may carry the grant.
+# A channel name with this suffix asks the server to include the grant in its notifications.
 GRANT_SUFFIX = "+grant"
 
 

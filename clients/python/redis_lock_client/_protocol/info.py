@@ -1,4 +1,4 @@
-"""The replies to LOCK.INFO and LOCK.QINFO, in RESP2 or RESP3, decoded by the client or not."""
+"""Decodes the replies to LOCK.INFO and LOCK.QINFO, in RESP2 or RESP3, as bytes or as text."""
 
 from typing import Any
 
@@ -19,10 +19,13 @@ def decode_info(key: Name, reply: object) -> LockInfo:
 
 
 def is_blocked_for_ever(reply: object) -> bool:
-    """Whether a request waits for a key that other software wrote without an expiry."""
+    """Whether a LOCK.INFO reply shows waiters behind a key that other software wrote without an
+    expiry.
+    """
     try:
         info = _fields(reply)
-        # No waiters: the wait is over, or a client with a thread-local prefix sent another key.
+        # Without waiters, either the wait is over or a client with a thread-local prefix has
+        # inspected the wrong key.
         return info["ttl"] == -1 and text_of(info["layout"]) != "module" and bool(info["waiters"])
     except (KeyError, TypeError, ValueError):
         return False
@@ -33,7 +36,7 @@ def state_of(reply: object) -> str:
 
 
 def text_of(value: object) -> str:
-    """Loses no byte: `bytes_of` gives them back."""
+    """Converts a value to text without losing invalid bytes, which `bytes_of` restores."""
     return value.decode(errors="surrogateescape") if isinstance(value, bytes) else str(value)
 
 

@@ -1,4 +1,4 @@
-"""What replies and notifications mean."""
+"""Decodes the server's replies and notifications."""
 
 import enum
 import re
@@ -22,15 +22,18 @@ class NotGranted(enum.Enum):
 SHORTEST_GUESS_MS = 1000
 
 _TTL_LIMIT = re.compile(r"max-ttl allows(?:: (\d{1,16}) ms)?")
-# fakeredis repeats the command in lower case, but so do some real servers.
+# fakeredis reports an unknown command in lower case. Some real servers do too, so a match only adds
+# a hint.
 _UNKNOWN_IN_LOWER_CASE = re.compile(r"unknown command ['`]lock\.")
 _ANNOUNCEMENT = re.compile(rb"[^ ]+ (\d{1,19}) (\d{1,19})(?: |\Z)")
 
 
 def decode_notification(message: bytes, first_sent: float) -> tuple[int, float] | None:
-    """The token of an announced grant, and until when the server certainly keeps it.
+    """Returns the token in a grant notification, and the instant until which its lease certainly
+    lasts.
 
-    The span counts from the start of the place, which is no older than the id's first request.
+    The message gives a duration that counts from when the request joined the queue, which cannot be
+    before `first_sent`. Returns None if the message has no grant.
     """
     match = _ANNOUNCEMENT.match(message)
     if not match or not (token := int(match[1])) or max(token, int(match[2])) > MAX_NUMBER:
@@ -39,7 +42,10 @@ def decode_notification(message: bytes, first_sent: float) -> tuple[int, float] 
 
 
 def code_of(error: Exception) -> str:
-    """The code of an error reply that redis-py has no class for."""
+    """Returns the first word of an error reply.
+
+    That is its code, unless redis-py has stripped the code.
+    """
     return str(error).partition(" ")[0]
 
 
@@ -64,7 +70,7 @@ def decode_acquire(reply: object) -> Granted | NotGranted:
 
 
 def explain(error: Exception) -> Exception:
-    # The unknown command can also be one that LOCK.GUARD was to run.
+    # Look for "LOCK." too, because the unknown command may be one that LOCK.GUARD was asked to run.
     if str(error).startswith("unknown command") and "LOCK." in str(error).upper():
         is_quorum = "unknown command 'lock.q" in str(error).lower()
         hint = "a coordinator needs libredis_quorum.so: " if is_quorum else ""
@@ -75,18 +81,24 @@ def explain(error: Exception) -> Exception:
         return type(error)(text)
     if str(error) == "unknown option 'PERMITS'":
         return type(error)(f"{error}: for permits, upgrade the redis-lock module to 0.1.7 or later")
-    # The error of a connection is shared by its requests, whose tracebacks would add up.
+    # All requests of a failed connection share one exception, so clear its traceback to keep it
+    # from growing.
     return error.with_traceback(None)
 
 
 def describe(error: BaseException) -> str:
-    """For logs, in one line. The `repr` of redis-py 8's errors leaves out their text."""
+    """Formats an error as one printable line for logs.
+
+    `repr` would not do, because redis-py 8's errors omit their text there.
+    """
     text = f"{type(error).__name__}: {error}"
     return "".join(char if char.isprintable() else repr(char)[1:-1] for char in text)
 
 
 def with_ttl(reason: str, ttl_ms: int) -> str:
-    """For a lease that has expired. Its length shows a ttl that was given in the wrong unit."""
+    """Appends the ttl to the reason for an expiry, which helps to spot a ttl given in the wrong
+    unit.
+    """
     return f"{reason} (ttl {ttl_ms} ms)"
 
 
@@ -95,10 +107,12 @@ def is_ttl_refusal(reply: object) -> bool:
 
 
 def allowed_ttl_ms(reply: object, asked_ms: int) -> int | None:
-    """The shorter ttl to ask for, if the reply refuses this one as above the server's limit."""
+    """Returns a shorter ttl to ask for, if the reply refuses `asked_ms` as above the server's
+    limit.
+    """
     if not isinstance(reply, Exception) or not (limits := _TTL_LIMIT.findall(str(reply))):
         return None
-    # Modules up to c3d81f5 do not name the limit.
+    # Older modules do not state their limit in the error, so guess by halving the ttl.
     halved = max(asked_ms // 2, SHORTEST_GUESS_MS)
     allowed = min([int(limit) for limit in limits if limit] or [halved])
     return allowed if 0 < allowed < asked_ms else None

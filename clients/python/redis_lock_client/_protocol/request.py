@@ -8,44 +8,48 @@ from .commands import Command, Holder
 
 
 class Priority(enum.IntEnum):
-    """In the order in which requests get a connection."""
+    """The kinds of request, in the order in which they get a connection."""
 
     RENEWAL = enum.auto()
     RELEASE = enum.auto()
     ACQUIRE = enum.auto()
-    # Tests a coordinator, on a connection of its own.
+    # A probe checks that a coordinator is alive, and has a connection of its own.
     PROBE = enum.auto()
 
 
 @dataclass(eq=False, slots=True)
 class Request:
-    """Sent again after transient errors, until it has a reply, expires or is cancelled."""
+    """A command that is retried after transient errors, until it has a reply, expires or is
+    cancelled.
+    """
 
     holder: Holder
     command: Command
     priority: Priority
-    # On the monotonic clock. No attempt starts later, and nobody is told of the expiry.
+    # The instant, on the monotonic clock, after which no attempt starts. Expiry does not call
+    # `on_reply`.
     expires: float
-    # Called in the background, and must not block. None once the request is over.
+    # Called with the finished request, usually in the background, and must not block. It is set to
+    # None once the request is finished or cancelled.
     on_reply: "Callable[[Request], None] | None" = lambda _: None
-    # Whether there is one attempt only, whose error is the reply even if it is transient.
+    # If true, the request is never retried, and even a transient error becomes its reply.
     is_single: bool = False
-    # For a renewal: the length of the lease that depends on it.
+    # The length of the lease that this renewal keeps alive, or 0 if the request is no renewal.
     lease_ms: int = 0
-    # For a release: for how many seconds its caller waits, if that is limited.
+    # How many seconds the caller of a release waits for it, or None if there is no such limit.
     patience: float | None = None
-    # Gets the cause and the number of failures before each retry.
+    # Called before each retry, with the cause and the number of failures so far.
     on_failure: Callable[[Exception, int], None] | None = None
 
     has_reply: bool = False
-    # A value, or an error that is not transient.
+    # The server's reply, or the error that ended the request.
     reply: object = None
-    # When it last began to wait for a connection.
+    # When the request last began to wait for a connection.
     queued: float = 0.0
     # When the last attempt was sent; 0 before the first.
     sent: float = 0.0
     failures: int = 0
-    # The most telling of the transient errors.
+    # The latest transient error, except that a timeout never replaces an earlier error.
     cause: Exception | None = None
     redirections: int = 0
     needs_asking: bool = False
@@ -64,10 +68,11 @@ class Request:
             self.on_failure(self.cause, self.failures)
 
     def finish(self, reply: object) -> None:
-        """Does nothing once the request is over, so that its outcome stays as the caller saw it.
+        """Stores the reply and calls `on_reply`, unless the request is already finished or
+        cancelled.
 
-        Other threads than the caller's hold the mutex for this. A caller that finds the reply and
-        then takes the mutex can rely on what `on_reply` has made of it.
+        Any thread other than the requester's must hold the mutex for this call. A requester that
+        sees the reply and then takes the mutex therefore knows that `on_reply` has run.
         """
         if on_reply := self.on_reply:
             self.reply = reply

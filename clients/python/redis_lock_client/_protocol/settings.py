@@ -10,7 +10,7 @@ from .constants import GRACE
 
 
 class _Unset(float):
-    """A default that can be told from the same number, given by the caller."""
+    """A default value that an `is` test can distinguish from the same number passed by the caller."""
 
 
 DEFAULT_TTL: float = _Unset(30.0)
@@ -39,23 +39,29 @@ class Settings:
 
     @property
     def follows_limit(self) -> bool:
-        """Whether the ttl gives way to the server's limit. A fixed lease needs its whole length."""
+        """Whether the ttl may be lowered to the server's maximum.
+
+        A fixed lease needs its whole length.
+        """
         return self.is_default_ttl and self.renew
 
     @property
     def grace(self) -> float:
-        """For how long after the wait a failing request is repeated."""
+        """How many seconds a failing request is still retried after `wait` is over."""
         return self.failover_timeout or GRACE
 
     @property
     def mode(self) -> Command:
-        """The options of LOCK.ACQUIRE that share the lock: none for an exclusive one."""
+        """The options of LOCK.ACQUIRE for a shared or limited lock. An exclusive lock has none."""
         shared = (b"SHARED",) if self.shared else ()
         return shared if self.limit is None else (*shared, b"LIMIT", self.limit)
 
     @property
     def options(self) -> Command:
-        """`mode`, and PERMITS for several permits only: modules before 0.1.7 refuse that option."""
+        """`mode`, followed by PERMITS if several are wanted.
+
+        Modules before 0.1.7 refuse that option, so one permit does not send it.
+        """
         return self.mode if self.permits == 1 else (*self.mode, b"PERMITS", self.permits)
 
 
@@ -80,7 +86,7 @@ def check_wait(value: object) -> float:
 
 
 def check_try_wait(value: object, settings: Settings) -> float:
-    """A try asks once, unless it or its lock has a wait."""
+    """Returns the wait for `try_acquire`: its argument, else the lock's finite `wait`, else 0."""
     if value is None:
         return settings.wait if settings.wait < math.inf else 0.0
     return check_wait(value)
@@ -111,12 +117,12 @@ def limit_hold(settings: Settings, value: object) -> None:
         raise ValueError("hold_at_most needs a renewed lock: with renew=False, set ttl")
     if most_ms < settings.hold_ms:
         raise ValueError(f"hold_at_most must not be below hold_at_least, as {value!r} is")
-    # The first lease too, since the nodes of a quorum never shorten one.
+    # Cap the ttl of the first lease too, because the nodes of a quorum never shorten a lease.
     settings.most_ms, settings.ttl_ms = most_ms, min(settings.ttl_ms, most_ms)
 
 
 def check_flag(setting: str, value: object) -> bool:
-    # "false" from an environment variable is true.
+    # Refuse strings, because "false" from an environment variable would count as true.
     if value and isinstance(value, (str, bytes)):
         raise TypeError(f"{setting} must be True or False, not {value!r}")
     return bool(value)

@@ -1,6 +1,7 @@
-"""What a server does with the requests that the package sends, for locks in memory.
+"""The locking rules of a server, reimplemented for `MemoryServer`.
 
-docs/reference/commands.md is the specification. Instants are seconds, and each call is told the time.
+docs/reference/commands.md is the specification. Times are in seconds, and each call gets the
+current time as an argument.
 """
 
 import itertools
@@ -8,7 +9,7 @@ import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
-# Of one owner in one queue.
+# The most requests that one owner may have in one queue.
 MAX_PLACES = 100
 
 
@@ -18,14 +19,15 @@ class Refusal(Exception):
 
 @dataclass(frozen=True)
 class Ask:
-    """One LOCK.ACQUIRE."""
+    """The arguments of one LOCK.ACQUIRE request."""
 
     id: bytes
     owner: bytes
     ttl: float
-    # The most permits in use at once: infinite for SHARED, and None for an exclusive lock.
+    # The most permits that may be in use at once. It is infinite for SHARED, and None for an
+    # exclusive lock.
     room: float | None = None
-    # None without QUEUE.
+    # How many seconds the request keeps its place in the queue, or None if it has no QUEUE option.
     keep: float | None = None
     channel: bytes = b""
     permits: int = 1
@@ -42,9 +44,10 @@ class Share:
 
 @dataclass
 class Row:
-    # By owner.
+    # The current holds, keyed by owner.
     shares: dict[bytes, Share] = field(default_factory=dict)
-    # By id and in order of arrival, each with the end of its place.
+    # The waiting requests in order of arrival, keyed by request id, each with the time at which its
+    # place expires.
     queue: dict[bytes, tuple[Ask, float]] = field(default_factory=dict)
 
     @property
@@ -57,7 +60,11 @@ class Row:
         return not self.shares or (has_room and ask.owner not in self.shares)
 
     def blockers_of(self, ask: Ask) -> list[bytes]:
-        """The holders that have to leave first. For a mere permit, any other may make room."""
+        """Returns the holders that must all release before `ask` can be granted.
+
+        A request that only needs room in a semaphore depends on no particular holder, except its
+        own owner.
+        """
         waiters = (waiter for waiter, _ in self.queue.values())
         ahead = itertools.takewhile(lambda waiter: waiter.id != ask.id, waiters)
         needs_all = not self.is_shared or any(not each.room for each in (ask, *ahead))
@@ -69,7 +76,8 @@ class Table:
         self._publish = publish
         self._rows: dict[bytes, Row] = {}
         self._tokens = itertools.count(1)
-        # A request may be overtaken by its own withdrawal.
+        # The ids of withdrawn requests. They are remembered because a request may arrive after its
+        # own withdrawal.
         self._withdrawn: set[bytes] = set()
 
     def acquire(self, key: bytes, ask: Ask, now: float) -> int | None:
@@ -97,7 +105,10 @@ class Table:
         return 0
 
     def renew(self, key: bytes, owner: bytes, token: int | None, ttl: float, now: float) -> int:
-        """A `ttl` of 0 releases the lock."""
+        """Sets the end of the owner's lease, and returns the server's reply.
+
+        A `ttl` of 0 releases the lock.
+        """
         row = self.row(key, now)
         share = row.shares.get(owner)
         if not share or token not in (None, share.token):
@@ -115,14 +126,17 @@ class Table:
         return tokens
 
     def row(self, key: bytes, now: float) -> Row:
-        """Brings a key up to date: drops what has expired, and serves the queue."""
+        """Returns a key's row, after dropping expired holds and places, and granting to waiters
+        that now fit.
+        """
         row = self._rows.get(key, Row())
         row.shares = {owner: share for owner, share in row.shares.items() if now < share.end}
         row.queue = {id: place for id, place in row.queue.items() if now < place[1]}
         for ask, end in list(row.queue.values()):
             if not row.admits(ask):
                 break
-            # The waiter asks again, which starts its lease.
+            # The grant lasts only as long as the place would have. The notified waiter asks again,
+            # which starts its full lease.
             del row.queue[ask.id]
             self._grant(row, ask, end)
             self._publish(ask.channel, ask.id)
@@ -137,7 +151,7 @@ class Table:
         """Serves all queues, and returns the next time at which an expiry may let a waiter in."""
         rows = [self.row(key, now) for key, row in list(self._rows.items()) if row.queue]
         ends = [share.end for row in rows if row.queue for share in row.shares.values()]
-        # A request for few permits may wait only for the place of a larger one.
+        # A small request may be held up only by a larger one at the head, whose place can expire.
         ends += [end for row in rows for _, end in itertools.islice(row.queue.values(), 1)]
         return min(ends, default=math.inf)
 
@@ -150,7 +164,7 @@ class Table:
         paths, seen = [("", key, ask)], set()
         for path, wanted, waiter in paths:
             row = self.row(wanted, now)
-            # The place may have ended, or been served, just now.
+            # The call to `row` may just have expired or granted this waiter.
             if waiter is not ask and waiter.id not in row.queue:
                 continue
             for holder in row.blockers_of(waiter):

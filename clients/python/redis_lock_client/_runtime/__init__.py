@@ -1,1 +1,1 @@
-"""Threads or asyncio, and the clock."""
+"""Hides the differences between threads and asyncio, and provides the clock."""

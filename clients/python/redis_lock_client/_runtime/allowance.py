@@ -1,9 +1,9 @@
-"""The time that a caller gives the server, without the time in which it could not listen."""
+"""A timeout for the server that does not count the time in which this process was blocked."""
 
 from .base import Event, Runtime
 
 STEP = 0.05
-# A timer that fires later than this shows that the process was blocked.
+# A timer that fires more than this many seconds late shows that the process was blocked.
 STALL = 0.02
 
 
@@ -14,7 +14,11 @@ class Allowance:
         self._start = start
 
     async def wait(self, event: Event, longest: float) -> None:
-        """May return early. Moves the end by as much as the process was late after the start."""
+        """Waits for the event, for at most `longest` seconds, and may return early.
+
+        If the wait ends late, and after the allowance has started, `end` is postponed by that
+        delay.
+        """
         now = self._runtime.now()
         seconds = max(min(longest, max(self._start - now, STEP)), 0)
         await event.wait(seconds)

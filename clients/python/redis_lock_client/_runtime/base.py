@@ -1,4 +1,4 @@
-"""What differs between threads and asyncio.
+"""The interface that hides the differences between threads and asyncio.
 
 The package is written once, as coroutines. With asyncio they are suspended while they wait. With
 threads the runtime blocks instead, so that they run to their end without being suspended.
@@ -15,16 +15,18 @@ from typing import Any, ClassVar, Protocol, TypeVar
 T = TypeVar("T")
 Job = Callable[[], Coroutine[Any, Any, None]]
 
-# A time limit is counted in steps, and each step gives a busy event loop at least one turn.
-# An exchange on an open connection takes about three turns, and opening one can take dozens.
+# A time limit is split into this many steps, and each step gives a busy event loop at least one
+# turn. An exchange on an open connection takes about three turns, and opening a connection can take
+# dozens.
 EXCHANGE_STEPS = 8
 CONNECT_STEPS = 40
-# The last steps are short. They let a reply that came during a long step be read.
+# A time limit ends with these short steps, so that a reply which arrived during a long step is
+# still read.
 LAST_STEPS = (0.004, 0.004, 0.004)
 
 
 class Event(Protocol):
-    """Wakes a waiter once, also if it is set before the wait begins."""
+    """An event that resets itself. Each `set` wakes one `wait`, even one that begins later."""
 
     def set(self) -> None: ...
 
@@ -34,18 +36,18 @@ class Event(Protocol):
 class Runtime(ABC):
     is_async: ClassVar[bool]
 
-    # Guards the state of all parts that use this runtime. Never held during I/O.
+    # Guards the state of everything that uses this runtime. It is never held while waiting for I/O.
     mutex: "threading.RLock"
 
     @staticmethod
     @abstractmethod
     def recover() -> None:
-        """Undoes what an exception from a signal handler has left locked on this thread."""
+        """Releases mutexes that a signal handler's exception has left locked on this thread."""
 
     @staticmethod
     @abstractmethod
     def domain() -> Hashable:
-        """Equal for those callers in a process that can share a runtime."""
+        """Returns a key that is equal for the callers in a process that can share a runtime."""
 
     @staticmethod
     @abstractmethod
@@ -59,29 +61,40 @@ class Runtime(ABC):
 
     @abstractmethod
     def can_wait(self) -> bool:
-        """False in a signal handler or finalizer that holds up the work it would wait for."""
+        """Whether the current code may block until the server replies.
+
+        This is false in a signal handler or finalizer that has interrupted work which the reply
+        depends on.
+        """
 
     async def reclaim_mutex(self) -> None:  # noqa: B027
-        """Frees a mutex that a signal handler's exception left locked, where `recover` cannot."""
+        """Frees a mutex that a signal handler's exception left locked, in runtimes where `recover`
+        cannot.
+        """
 
     def is_background(self) -> bool:
-        """Whether this is one of the package's threads, and not lent to the application."""
+        """Whether this is one of the package's threads, on which waiting is not allowed at present."""
         return False
 
     def allow_job_to_wait(self) -> None:  # noqa: B027
-        """Lends a worker to the application's code, which may use locks until the job ends."""
+        """Lets the application's code on this worker wait for locks, until the current job ends."""
 
     def refuse_waiting(self) -> contextlib.AbstractContextManager[None]:
-        """For a step that all requests of this runtime wait for."""
+        """Makes `can_wait` false on this thread, during a step that all other requests depend on."""
         return contextlib.nullcontext()
 
     def allow_waiting(self) -> contextlib.AbstractContextManager[None]:
-        """For a job's call into the application, such as a log handler, which may use locks."""
+        """Makes waiting legal on this thread while a job calls the application, such as a log
+        handler.
+        """
         return contextlib.nullcontext()
 
     @abstractmethod
     def defer(self, job: Job) -> bool:
-        """`start` for a caller that cannot wait: it takes no mutex. Returns False if it fails."""
+        """Starts a job without taking the mutex, for a caller that cannot wait.
+
+        Returns False if the job could not be started.
+        """
 
     @abstractmethod
     def event(self) -> Event: ...
@@ -91,20 +104,26 @@ class Runtime(ABC):
 
     @abstractmethod
     def start(self, job: Job) -> None:
-        """Runs a job in the background, unless the same job is about to start already."""
+        """Runs a job in the background, unless the same job is already queued."""
 
     @abstractmethod
     def call_later(self, seconds: float, function: Callable[[], object]) -> None:
-        """Calls a function that does not block."""
+        """Calls `function` after `seconds`. The function must not block."""
 
     @abstractmethod
     def call_from_any_thread(self, function: Callable[[], object]) -> None:
-        """Calls a function that does not block: at once if this thread may, or else soon."""
+        """Calls `function` at once if this thread may, or else on the event loop.
+
+        It must not block.
+        """
 
     def time_limit(
         self, seconds: float, on_expiry: Callable[[], None], steps: int = EXCHANGE_STEPS
     ) -> Callable[[], None]:
-        """A timer that leaves out the time in which the process was blocked. Returns its cancel."""
+        """Calls `on_expiry` after `seconds`, and returns a function that cancels the timer.
+
+        The time is counted in steps, so a pause of the process uses up only one step.
+        """
         delays = [*LAST_STEPS, *[max(seconds - sum(LAST_STEPS), 0) / steps] * steps]
         pending = [on_expiry]
 
@@ -120,19 +139,19 @@ class Runtime(ABC):
 
     @abstractmethod
     def at_shutdown(self, job: Job) -> None:
-        """Runs a job if the runtime ends before the process does."""
+        """Registers a job to run when the event loop shuts down."""
 
     @abstractmethod
     def is_starved(self) -> bool:
-        """Whether jobs cannot start, so that callers have to do their own I/O."""
+        """Whether no background job can start, so that callers have to do their own I/O."""
 
     @abstractmethod
     async def result(self, call: Any) -> Any:
-        """The result of a call into the Redis library."""
+        """Returns the result of a call into the Redis library, after awaiting it under asyncio."""
 
     @abstractmethod
     async def attempt(self, work: Coroutine[Any, Any, T], seconds: float, steps: int) -> T:
-        """Gives a job's I/O a `time_limit`, and raises `TimeoutError` at its end."""
+        """Runs a job's I/O under a `time_limit`, and raises `TimeoutError` if that expires."""
 
     @abstractmethod
     async def in_context(self, context: Context, work: Coroutine[Any, Any, T]) -> T: ...

@@ -18,7 +18,7 @@ from .threads import EXIT_WAIT, ThreadEvent, ThreadRuntime, call_at_exit, start_
 MAX_PENDING = 1024
 # How many seconds the thread waits for another event, so that a burst needs only one thread.
 IDLE_TIME = 0.5
-# The fewest seconds between two warnings of dropped events.
+# At least this many seconds pass between two warnings of dropped events.
 WARNING_INTERVAL = 60.0
 EXIT_POLL = 0.005
 THREAD_NAME = "redis-lock-events"
@@ -30,7 +30,8 @@ class Dispatcher:
         # A delivery stays in the queue until it has returned, so that the exit can wait for it.
         self._pending: deque[Callable[[], None]] = deque()
         self._has_pending = ThreadEvent()
-        # Held by the thread that delivers. Nobody blocks on this lock.
+        # The thread that delivers events holds this lock. It is only ever acquired without
+        # blocking.
         self._turn = threading.Lock()
         self._pid = os.getpid()
         self._warn_after = -math.inf
@@ -42,7 +43,8 @@ class Dispatcher:
             self._pending.append(delivery)
         elif (now := time.monotonic()) >= self._warn_after:
             self._warn_after = now + WARNING_INTERVAL
-            # This thread may be renewing locks, and a log handler can block.
+            # Log from a new thread, because this one may be renewing locks and a log handler can
+            # block.
             start_application_thread(THREAD_NAME, lambda: logger.warning(QUEUE_FULL))
         self._has_pending.set()
         # If no thread can start now, the next event or the exit tries again.
@@ -50,9 +52,12 @@ class Dispatcher:
             start_application_thread(THREAD_NAME, self._run)
 
     def flush(self) -> None:
-        """Waits for the pending deliveries, for `EXIT_WAIT` seconds over all calls."""
+        """Waits for the pending deliveries.
+
+        All calls together wait for at most `EXIT_WAIT` seconds.
+        """
         end = time.monotonic() + self._exit_wait
-        # Some versions of Python cannot start a thread during the exit.
+        # Some versions of Python cannot start a thread during the exit, so deliver on this one.
         if self._pending and not start_application_thread(THREAD_NAME, self._run):
             self._run(idle_time=0.0)
         while self._pending and time.monotonic() < end:
@@ -95,7 +100,7 @@ def dispatcher() -> Dispatcher:
 
 @functools.cache
 def flush_at_exit() -> None:
-    """Makes the exit of the process wait briefly for pending events. Only the first call counts."""
+    """Makes the exit of the process wait briefly for pending events. Repeated calls do nothing."""
     # Exit handlers run in reverse order, so the warning follows the flush.
     atexit.register(_for_each_dispatcher, Dispatcher.warn_of_undelivered)
     call_at_exit(lambda: _for_each_dispatcher(Dispatcher.flush))

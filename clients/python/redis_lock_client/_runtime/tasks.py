@@ -1,4 +1,7 @@
-"""The runtime for asyncio. I/O runs in tasks of its own, so no caller's cancellation hits it."""
+"""The runtime for asyncio.
+
+I/O runs in separate tasks, so that cancelling a caller never interrupts it.
+"""
 
 import asyncio
 import contextlib
@@ -12,8 +15,8 @@ from typing import Any, cast
 from .._protocol.constants import MIN_BACKOFF
 from .base import Job, Runtime, T
 
-# A signal handler's exception can make asyncio drop a task's first step. After this time the job
-# gets another task.
+# A signal handler's exception can make asyncio drop a task's first step. If a job has not started
+# after this many seconds, `start` creates another task for it.
 START_TIMEOUT = 10.0
 
 
@@ -46,7 +49,8 @@ class AsyncioRuntime(Runtime):
     def __init__(self) -> None:
         self.mutex = threading.RLock()
         self._loop = asyncio.get_running_loop()
-        # Background work serves all callers, and must not inherit the variables of one.
+        # Background work serves all callers, so it must not inherit the context variables of any
+        # one of them.
         self._context = Context()
         self._starting: dict[Job, tuple[asyncio.Task[None], float]] = {}
         # The event loop itself does not keep a task alive.
@@ -55,7 +59,10 @@ class AsyncioRuntime(Runtime):
 
     @staticmethod
     def recover() -> None:
-        """An exception can end any task or callback, so `can_wait` looks for a leak instead."""
+        """Does nothing.
+
+        A signal can leak the mutex in any task or callback, so `can_wait` checks instead.
+        """
 
     @staticmethod
     def domain() -> Hashable:
@@ -66,14 +73,16 @@ class AsyncioRuntime(Runtime):
         try:
             return asyncio.current_task()
         except RuntimeError:
-            # Work that was moved to a thread may check its lock too.
+            # No event loop is running: code in `asyncio.to_thread` may check its lock too.
             return None
 
     def can_wait(self) -> bool:
-        # The garbage collector can close a coroutine, and so end its `async with`.
+        # This thread may own the mutex already, if the garbage collector has interrupted the
+        # package to close a coroutine inside its `async with`.
         if not self.mutex._is_owned():  # type: ignore[attr-defined]
             return True
-        # Or a signal handler's exception has leaked the mutex: python/cpython#148874.
+        # A signal handler's exception may also have leaked the mutex (python/cpython#148874). In
+        # that case a callback has to free it.
         with contextlib.suppress(RuntimeError):
             self._loop.call_soon_threadsafe(self._free_leaked_mutex, context=self._context)
         return False
@@ -84,7 +93,10 @@ class AsyncioRuntime(Runtime):
             await asyncio.sleep(0)
 
     def _free_leaked_mutex(self) -> None:
-        """No step holds the mutex between two callbacks of the loop."""
+        """Releases the mutex.
+
+        No code holds it between two callbacks of the loop, unless it was leaked.
+        """
         while self.mutex._is_owned():  # type: ignore[attr-defined]
             self.mutex.release()
 
@@ -115,8 +127,9 @@ class AsyncioRuntime(Runtime):
     def _finished(self, task: asyncio.Task[None]) -> None:
         job = self._tasks.pop(task)
         if job in self._starting and self._starting[job][0] is task:
-            # A program that cancels all tasks still needs this one to release its locks.
-            # The pause lets a loop that is ending do so without a new task.
+            # The task was cancelled before it started, as when a program cancels all tasks. The job
+            # may be needed to release locks, so start it again. The delay avoids a new task on a
+            # loop that is shutting down.
             del self._starting[job]
             self.call_later(MIN_BACKOFF, lambda: self.start(job))
 
@@ -137,7 +150,8 @@ class AsyncioRuntime(Runtime):
                 self._loop.call_soon_threadsafe(function, context=self._context)
 
     def at_shutdown(self, job: Job) -> None:
-        # Closing the suspended generators is the only notice that asyncio.run() gives of its end.
+        # `asyncio.run()` has no shutdown hook, but it closes suspended async generators. So suspend
+        # one.
         async def hook() -> AsyncGenerator[None, None]:
             try:
                 yield
@@ -156,7 +170,8 @@ class AsyncioRuntime(Runtime):
         return await call
 
     async def attempt(self, work: Coroutine[Any, Any, T], seconds: float, steps: int) -> T:
-        # asyncio.timeout() would count the loop's lag, and discard a reply that has arrived.
+        # `asyncio.timeout()` would count the lag of a busy loop, and discard a reply that has
+        # already arrived.
         task = cast("asyncio.Task[None]", asyncio.current_task())
         has_expired = False
 

@@ -1,7 +1,7 @@
 """The runtime for threads, and for gevent's greenlets.
 
-No lock is created on import, because gevent may patch `threading` afterwards. I/O runs in
-the background, where neither a signal handler's exception nor a caller's deadline interrupts it.
+No lock is created on import, because gevent may patch `threading` afterwards. Most I/O runs on
+worker threads, where neither a signal handler's exception nor a caller's deadline interrupts it.
 """
 
 import atexit
@@ -21,24 +21,31 @@ from .base import Job, Runtime, T
 
 WORKER_IDLE = 5.0
 THREAD_RETRY = 0.1
-# How long the main thread blocks at a time. A signal just before it blocks does not wake it.
+# The main thread blocks for at most this many seconds at a time, because a signal that arrives just
+# before it blocks does not wake it.
 SIGNAL_TICK = 0.1
-# How long the end of the process waits for all deferred jobs together.
+# How many seconds the exit of the process waits for all deferred jobs together.
 EXIT_WAIT = 1.0
 
-# One for each process and domain, so that `recover` need not know the session.
+# One mutex for each process id and `domain()`, so that `recover` can find it without a session.
 _mutexes: "dict[Hashable, threading.RLock]" = {}
-# The ids of the package's threads, each with its process, since a forked child reuses them.
+# Maps the id of each of the package's threads to its process id, because a forked child reuses
+# thread ids.
 _background: dict[int, int] = {}
-# The ids of the workers that are in a job, where the application's hooks run.
+# The ids of the workers that are running a job, during which they may call the application's hooks.
 _in_job: set[int] = set()
-# The process of each deferred job that has not ended, by the event of its end.
+# The unfinished deferred jobs. Each key is the event that is set when a job ends, and the value is
+# the job's process id.
 _deferred: "dict[ThreadEvent, int]" = {}
 
 
 def run(work: Coroutine[Any, Any, T]) -> T:
-    """Runs a coroutine of which every part blocks, so that it ends without being suspended."""
-    # Beneath a signal handler or a finalizer, the interrupted call still needs its mutex.
+    """Runs a coroutine to its end on this thread.
+
+    The coroutine may block, but must never suspend.
+    """
+    # If this thread holds the mutex already, a signal handler or finalizer has interrupted a call
+    # that still needs it. `recover` must not release it then.
     mutex: Any = ThreadRuntime.latest_mutex
     is_nested = mutex is not None and mutex._is_owned()
     try:
@@ -54,7 +61,9 @@ def run(work: Coroutine[Any, Any, T]) -> T:
 
 
 class ThreadEvent:
-    """A bare lock, since an exception from a signal handler can corrupt a `threading.Event`."""
+    """An event built on a bare lock, because a signal handler's exception can corrupt a
+    `threading.Event`.
+    """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -80,7 +89,8 @@ class ThreadEvent:
 
 class BackgroundThread(threading.Thread):
     def _bootstrap(self) -> None:
-        # A finalizer can run before `run` does, while `start` waits for this thread.
+        # Register the thread before `run`, because a finalizer can run on it earlier, while `start`
+        # is still waiting.
         ident = threading.get_ident()
         _background[ident] = os.getpid()
         try:
@@ -89,20 +99,25 @@ class BackgroundThread(threading.Thread):
             _background.pop(ident, None)
 
     def _delete(self) -> None:
-        # If gevent has patched since the thread began, `threading` no longer finds its id.
+        # If gevent patched `threading` after this thread began, the thread's id is no longer found.
         with contextlib.suppress(KeyError):
             super()._delete()  # type: ignore[misc]
 
 
 def start_thread(name: str, target: Callable[[], None]) -> bool:
-    """Returns false if the system has no thread to spare, or the interpreter is exiting."""
+    """Starts a daemon thread.
+
+    Returns False if the system has no thread to spare, or the interpreter is exiting.
+    """
     if sys.is_finalizing():
         return False
     try:
-        # Free-threaded Python would give it the caller's variables, though it serves all callers.
+        # Start in an empty context. Free-threaded Python would copy the caller's context variables,
+        # although the thread serves all callers.
         Context().run(BackgroundThread(target=target, name=name, daemon=True).start)
     except RuntimeError as error:
-        # `start` waits on an Event, which can bury a signal handler's exception under this error.
+        # `start` waits on a `threading.Event`, which can replace a signal handler's exception with
+        # this error. Raise the original one.
         if error.__context__ and "unlocked lock" in str(error):
             raise error.__context__ from None
         return False
@@ -110,7 +125,7 @@ def start_thread(name: str, target: Callable[[], None]) -> bool:
 
 
 def start_application_thread(name: str, target: Callable[[], None]) -> bool:
-    """`start_thread` for the application's code, which may wait for locks."""
+    """Like `start_thread`, but code on the new thread is allowed to wait for locks."""
 
     def run_target() -> None:
         _background.pop(threading.get_ident(), None)
@@ -125,7 +140,7 @@ def is_package_thread() -> bool:
 
 
 def call_at_exit(function: Callable[[], None]) -> None:
-    """The function may be called twice."""
+    """Registers a function to run when the process exits. It may be called twice."""
     atexit.register(function)
     # A forked child of `multiprocessing` may skip `atexit`, but it shuts `threading` down.
     with contextlib.suppress(AttributeError, RuntimeError):
@@ -153,7 +168,7 @@ def _run_as_worker(job: Job) -> None:
 
 
 class Timers:
-    """Calls functions later, from one thread that ends with the last timer."""
+    """Runs timers on one thread, which ends when no timer is left."""
 
     def __init__(self, mutex: "threading.RLock") -> None:
         self._mutex = mutex
@@ -171,7 +186,8 @@ class Timers:
 
     def discard(self, function: Callable[[], object]) -> None:
         with self._mutex:
-            # A sorted list is a heap, and one assignment is safe from signals.
+            # A sorted list is a valid heap, and a signal cannot interrupt a single assignment half
+            # way.
             self._heap = sorted(timer for timer in self._heap if timer[2] is not function)
             self._changed.set()
 
@@ -267,8 +283,9 @@ class ThreadRuntime(Runtime):
 
     @staticmethod
     def recover() -> None:
-        # Python 3.14 can raise between the start of a `with` and its body, and then skips the end:
-        # python/cpython#148874. That also goes for the mutex under which `threading` lists threads.
+        # Python 3.14 can raise a signal's exception between `__enter__` and the body of a `with`,
+        # and then skips `__exit__` (python/cpython#148874). The lock that guards `threading`'s list
+        # of threads can leak in the same way.
         own = _mutexes.get((os.getpid(), ThreadRuntime.domain()))
         for mutex in own, getattr(threading, "_active_limbo_lock", None):
             with contextlib.suppress(RuntimeError):
@@ -277,7 +294,8 @@ class ThreadRuntime(Runtime):
 
     @staticmethod
     def domain() -> Hashable:
-        # gevent replaces this, and its greenlets must not wait on the locks from before.
+        # gevent's patch replaces `threading.Lock`, and greenlets must not wait on locks that were
+        # made before it.
         return threading.Lock
 
     @staticmethod
@@ -316,7 +334,8 @@ class ThreadRuntime(Runtime):
                 _background[threading.get_ident()] = pid
 
     def defer(self, job: Job) -> bool:
-        # A thread of its own, since the caller may have interrupted the pool of workers.
+        # Use a new thread, because the caller may have interrupted code that is changing the worker
+        # pool.
         ended = ThreadEvent()
 
         def work() -> None:
@@ -344,14 +363,17 @@ class ThreadRuntime(Runtime):
         self._timers.add(seconds, function)
 
     def cancel_call(self, function: Callable[[], object]) -> None:
-        """Undoes `call_later`. It goes through all timers, so it is not for a busy process."""
+        """Cancels a `call_later`.
+
+        This scans all timers, so it is too slow for a process with many locks.
+        """
         self._timers.discard(function)
 
     def call_from_any_thread(self, function: Callable[[], object]) -> None:
         function()
 
     def at_shutdown(self, job: Job) -> None:
-        """Threads last as long as the process."""
+        """Does nothing, because this runtime lasts as long as the process."""
 
     def is_starved(self) -> bool:
         return self._workers.is_starved or sys.is_finalizing()
@@ -360,7 +382,7 @@ class ThreadRuntime(Runtime):
         return call
 
     async def attempt(self, work: Coroutine[Any, Any, T], seconds: float, steps: int) -> T:
-        # The socket has the timeout.
+        # No timer is needed, because a blocking socket has its own timeout.
         return await work
 
     async def in_context(self, context: Context, work: Coroutine[Any, Any, T]) -> T:

@@ -1,1 +1,1 @@
-"""Gets requests to servers: bounds, retries, the subscriber and timers."""
+"""Sends requests to servers, with connection limits, retries, notifications and timers."""

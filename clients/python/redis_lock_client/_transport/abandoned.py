@@ -18,9 +18,10 @@ from .coordinators import Coordinators
 DURATION = 120.0
 MAX_ATTEMPTS = 1024
 BATCH_SIZE = 8
-# Covers connecting and the reply.
+# The time limit for one batch of releases. It covers connecting as well as the replies.
 BATCH_TIMEOUT = 3 * ATTEMPT_TIMEOUT
-# Short, because the abandoned waits for one key are granted in turn and their delays add up.
+# The pause between rounds is short, because the abandoned waits for one key are granted one after
+# the other, and each needs a round.
 MIN_PAUSE = 0.5
 PAUSE_PER_ATTEMPT = 0.002
 
@@ -28,7 +29,7 @@ PAUSE_PER_ATTEMPT = 0.002
 @dataclass(frozen=True, slots=True)
 class Entry:
     holder: Holder
-    # When its releases end.
+    # The instant after which this attempt is no longer released.
     end: float
     # Quorums with equal settings share a session, and closing one ends only its own releases.
     is_client_closed: Callable[[], bool]
@@ -41,13 +42,16 @@ class AbandonedAttempts:
     def __init__(self, runtime: Runtime, coordinators: Coordinators) -> None:
         self._runtime = runtime
         self._coordinators = coordinators
-        # The oldest first.
+        # The oldest attempt comes first, and is dropped when the list is full.
         self._attempts: deque[Entry] = deque(maxlen=MAX_ATTEMPTS)
         self._is_running = False
         self._pid = os.getpid()
 
     def add(self, holder: Holder, is_client_closed: Callable[[], bool] = lambda: False) -> None:
-        """The owner must be unique to the attempt, since the releases carry no token."""
+        """Starts repeating an attempt's release.
+
+        Its owner must be unique, because the releases carry no token.
+        """
         with self._runtime.mutex:
             self._attempts.append(Entry(holder, self._runtime.now() + DURATION, is_client_closed))
             if not self._is_running:
@@ -68,7 +72,8 @@ class AbandonedAttempts:
                 self._attempts = deque(attempts, MAX_ATTEMPTS)
             for start in range(0, len(attempts), BATCH_SIZE):
                 if self._pid != os.getpid():
-                    # Greenlets survive a fork, and would read replies from the parent's sockets.
+                    # Stop in a forked child. Greenlets survive a fork, and would read replies from
+                    # the parent's sockets.
                     self._attempts.clear()
                     return
                 batch, now = attempts[start : start + BATCH_SIZE], self._runtime.now()
@@ -81,7 +86,9 @@ class AbandonedAttempts:
 async def release_once(
     runtime: Runtime, coordinators: Coordinators, holders: Sequence[Holder]
 ) -> list[Request]:
-    """Returns the releases when all have a reply or have timed out."""
+    """Sends one release for each holder, and returns the requests once all have a reply or have
+    timed out.
+    """
     replied, until = runtime.event(), runtime.now() + BATCH_TIMEOUT
     requests = [
         Request(holder, holder.release(None), Priority.RELEASE, until, is_single=True)

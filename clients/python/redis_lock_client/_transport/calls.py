@@ -12,7 +12,7 @@ from .session import Session
 
 
 async def exchange(session: Session, request: Request, until: float, is_sent: bool = False) -> None:
-    """Returns when the request has its reply, or the time is over."""
+    """Sends a request, unless `is_sent`, and waits for its reply until the instant `until`."""
     replied = session.runtime.event()
 
     def wake(_: Request) -> None:
@@ -20,7 +20,7 @@ async def exchange(session: Session, request: Request, until: float, is_sent: bo
             on_reply(request)
         replied.set()
 
-    # The end of a lease finishes its renewal, maybe on another thread.
+    # Take the mutex, because another thread can finish a renewal request when it stops the lease.
     with session.runtime.mutex:
         if request.has_reply:
             return
@@ -30,7 +30,8 @@ async def exchange(session: Session, request: Request, until: float, is_sent: bo
             await session.transport.drain_if_starved()
         else:
             await session.transport.send_as_caller(request, until, replied.wait)
-        # A reply that came while `wake` was put in place may have missed it.
+        # Check `has_reply` first, because a reply that arrived while `wake` was being installed did
+        # not set the event.
         if not request.has_reply and (left := until - session.runtime.now()) > 0:
             await replied.wait(left)
     except BaseException as error:
@@ -39,7 +40,9 @@ async def exchange(session: Session, request: Request, until: float, is_sent: bo
 
 
 async def _linger(request: Request, replied: Event, error: BaseException) -> None:
-    """A cancelled release waits briefly: the program may end at once, and the background too."""
+    """Waits briefly for a cancelled release, because the program may exit before background work is
+    done.
+    """
     is_pending = request.priority is Priority.RELEASE and not request.has_reply
     if is_pending and not isinstance(error, GeneratorExit):
         await replied.wait(CANCELLATION_GRACE)
@@ -48,7 +51,10 @@ async def _linger(request: Request, replied: Event, error: BaseException) -> Non
 async def call(
     session: Session, holder: Holder, command: Command, is_single: bool = False
 ) -> Request:
-    """Returns the request with a reply that is no error, or raises within a few seconds."""
+    """Sends a command, and returns the request with its reply.
+
+    Raises after an error reply, or after a few seconds without any reply.
+    """
     if not session.can_send_in_place():
         await session.check_can_wait()
     runtime, replied = session.runtime, session.runtime.event()

@@ -15,12 +15,12 @@ from .transport import COORDINATOR, Transport
 from .warnings import Warnings
 
 MIN_RENEWAL_TIMEOUT = 0.1
-# Less time than this is not worth another timer.
+# If less than this many seconds of a timeout remain, it expires without another timer.
 TIMER_SLACK = 0.01
 
 
 class Coordinators:
-    """Has the methods of `Transport` that leases use."""
+    """The transport for a quorum. It offers the same methods to leases as `Transport`."""
 
     def __init__(
         self,
@@ -37,7 +37,7 @@ class Coordinators:
         self._transports = [
             Transport(runtime, each, COORDINATOR, warnings, on_use) for each in topologies
         ]
-        # When each last answered.
+        # When each coordinator last answered.
         self._answered = [-math.inf] * self.count
 
     @property
@@ -47,7 +47,7 @@ class Coordinators:
     def send(self, request: Request) -> None:
         timeout = None
         if request.lease_ms:
-            # Leaves time to renew through another coordinator.
+            # A renewal times out early, to leave time for a retry through another coordinator.
             timeout = min(max(request.lease_ms / 4000, MIN_RENEWAL_TIMEOUT), ATTEMPT_TIMEOUT)
         elif request.patience and request.failures < self.count - 1:
             timeout = min(request.patience / self.count, ATTEMPT_TIMEOUT)
@@ -75,7 +75,8 @@ class Coordinators:
                     self._settle(index, request, reply)
 
         def expire(seconds: float) -> None:
-            # Waiting for a connection says nothing against a coordinator that answers others.
+            # If the attempt is still waiting for a connection, count from the coordinator's last
+            # answer. A coordinator that answers other requests is busy, not dead.
             left = (attempt.sent or self._answered[index]) + seconds - self._runtime.now()
             if left > TIMER_SLACK and not is_over:
                 limits.append(self._runtime.time_limit(left, lambda: expire(seconds)))
@@ -122,7 +123,8 @@ class Coordinators:
         return 0.0 if rest else backoff(rounds, longest)
 
     def timeout(self, doing: str, last: Exception | None) -> Exception:
-        # An attempt's own timeout speaks of its coordinator, which is no longer the current one.
+        # Prefer the text of the last timeout, which is about the coordinator that failed and not
+        # the current one.
         if not last:
             return self._topologies[self.current].timeout(doing)
         error = self._library.timeout(f"timeout {doing}: {last}")

@@ -13,7 +13,7 @@ from .._runtime.base import Runtime
 from .transport import Transport
 from .warnings import Warnings
 
-# How long a call waits in the queue before its key is checked.
+# How many seconds a call waits in the queue before its key is checked.
 CHECK_DELAY = 2.0
 MAX_KEYS = 100
 FORGET_INTERVAL = 60.0
@@ -24,7 +24,10 @@ NEVER_EXPIRES = (
 
 
 class History:
-    """Bounds the checks. Event loops share it without a mutex: a race costs one more request."""
+    """Remembers which keys were checked, to limit the number of checks.
+
+    Event loops share this object without a mutex, because a race only costs one more request.
+    """
 
     def __init__(self) -> None:
         self.is_refused = False
@@ -43,7 +46,10 @@ class History:
 
 @functools.lru_cache
 def _history_of(_destination: Hashable) -> History:
-    """Outlives the session, which ends when it is idle."""
+    """Returns the history for a server.
+
+    It is cached here because a session ends when it is idle.
+    """
     return History()
 
 
@@ -61,13 +67,16 @@ class KeyCheck:
         self._transport = transport
         self._warnings = warnings
         self._destination = destination
-        # Only the first is in flight, so that a user without the permission is refused once.
+        # Only the first of these checks is in flight, so that a user who may not run LOCK.INFO is
+        # refused only once.
         self._pending: deque[Holder] = deque()
 
     def start(self, holder: Holder) -> None:
-        # Only the caller's thread can tell the database of a client that is not thread-safe.
+        # Skip a client that is not thread-safe, because a worker cannot find out which database it
+        # has selected.
         if not holder.borrowed or holder.borrowed.is_thread_safe:
-            # A timer, since a signal handler may interrupt the caller's thread.
+            # Enqueue from a timer, because a signal handler could interrupt the caller's thread
+            # half way.
             self._runtime.call_later(0, lambda: self._enqueue(holder))
 
     def _enqueue(self, holder: Holder) -> None:

@@ -14,18 +14,22 @@ from .._protocol.request import Priority, Request
 from .._runtime.base import Runtime
 from .warnings import Backlog, Warnings
 
-# Keeps many requests, each with its own back-off, from adding up to a storm of connections.
+# The pause, in seconds, after a failed connect. Without it, many requests with separate back-offs
+# would cause a storm of connections.
 RECONNECT_PAUSE = 0.25
-# A server that replies within so many seconds is near, and several callers may send by themselves.
-# The first of a burst can then take all connections, which makes the others wait for a round trip.
+# A server that replies within this many seconds counts as near, and several callers may then send
+# directly at once. With a distant server, the first callers of a burst would take all connections
+# and make the others wait for a round trip.
 NEAR = 0.001
-# Twice as long as a worker may need to connect and get its replies.
+# A lane whose requests have not moved for this many seconds is stuck. It is twice the time that a
+# worker may need to connect and get its replies.
 STUCK_AFTER = 10.0
 
 # Each request with its reply, or with the error of its attempt.
 Outcomes = list[tuple[Request, object]]
-# Connections, each with the time of its last use, the most recent one last. Lanes can share them,
-# and change them only under the mutex: two users of one connection would take each other's replies.
+# Idle connections, each with the time of its last use, the most recent one last. Lanes can share
+# this queue. They change it only under the mutex, because two users of one connection would read
+# each other's replies.
 Idle = deque[tuple[Sender, float]]
 
 
@@ -33,19 +37,19 @@ Idle = deque[tuple[Sender, float]]
 class Bounds:
     connections: int
     pipelines: bool = False
-    # So many of the connections are never taken by acquisitions.
+    # This many of the connections are reserved for requests other than acquisitions.
     reserve: int = 0
 
 
 @dataclass(eq=False, slots=True)
 class Loan:
-    """A connection on which a caller has sent its request."""
+    """A connection that is lent to a caller, which has sent its request on it without a worker."""
 
     request: Request
     sender: Sender
     direct: Direct
     epoch: int
-    # Whether a worker is to read the reply.
+    # True once the caller has left it to a worker to read the reply.
     is_left: bool = False
 
 
@@ -71,14 +75,17 @@ class Lane:
         self._idle = idle
         self._busy = 0
         self._reserved_at = 0.0
-        # Grows when `_busy` is reset, so that a late worker does not lower the new count.
+        # Incremented when `_busy` is reset, so that a worker from before the reset does not lower
+        # the new count.
         self._resets = 0
-        # Not counted in `_busy`: a signal may interrupt a caller between any two assignments.
+        # Loans are not counted in `_busy`, because a signal could interrupt a caller between
+        # updating the list and the count.
         self._loans: list[Loan] = []
-        # By the reply to the latest loan.
+        # Whether the latest direct request got its reply within `NEAR` seconds.
         self._is_near = False
         self._connect_after = 0.0
-        # No idle connection is from an earlier epoch. Another lane may have left some already.
+        # The topology's epoch when the idle connections were last checked. It starts at 0, because
+        # another lane may have left old connections in `idle`.
         self._epoch = 0
 
     @property
@@ -94,9 +101,10 @@ class Lane:
         self._start_if_needed()
 
     def send_directly(self, request: Request, until: float) -> bool:
-        """Sends without a worker, unless that would hold others up. Returns whether it has.
+        """Sends a request from the caller, unless that would delay others. Returns whether it was
+        sent.
 
-        A worker takes over if the reply is slow or an error, or a signal interrupts the caller.
+        A worker takes over if the reply is slow or an error, or if a signal interrupts the caller.
         """
         loan = None
         try:
@@ -108,7 +116,8 @@ class Lane:
                 now = self._runtime.now()
                 if self._epoch != self._topology.epoch or not request.is_wanted(now):
                     return False
-                # A signal before the loan costs the connection, which closes when dropped.
+                # If a signal arrives before the loan is recorded, the connection is merely dropped,
+                # which closes it.
                 connection, last_use = self._idle.pop()
                 if now >= until or not (direct := connection.direct) or not direct.is_usable():
                     self._idle.append((connection, last_use))
@@ -133,19 +142,25 @@ class Lane:
                 else:
                     await self._send_pipeline(work.holder.borrowed, outcomes)
             finally:
-                # First, so that a caller's next request finds this connection free.
+                # Free the connection before reporting the outcomes, so that a woken caller's next
+                # request can use it.
                 with self._runtime.mutex:
                     if resets == self._resets:
                         self._busy -= 1
                 self._on_outcomes(self.address, outcomes)
 
     async def close_idle(self, seconds: float = 0.0) -> None:
-        """Closes the connections that have been unused for this long."""
+        """Closes the connections that have been idle for at least `seconds`."""
         for connection in self._take_idle(seconds):
             await connection.close()
 
     def _reset_if_stuck(self, waiting_since: float, now: float) -> None:
-        """A signal handler's exception can make asyncio drop the callback that ends an exchange."""
+        """Resets the count of busy connections if requests have not moved for `STUCK_AFTER`
+        seconds.
+
+        A signal handler's exception can make asyncio drop the callback that would have ended an
+        exchange.
+        """
         if now > max(waiting_since, self._reserved_at) + STUCK_AFTER:
             self._busy, self._resets, self._reserved_at = 0, self._resets + 1, now
             for loan in self._loans:
@@ -159,7 +174,10 @@ class Lane:
         return unused
 
     def _keep(self, connection: Sender, epoch: int) -> bool:
-        """Returns False for a connection that may lead to a former primary."""
+        """Returns a connection to the idle queue.
+
+        Returns False instead if it may lead to a former primary.
+        """
         with self._runtime.mutex:
             if epoch != self._topology.epoch:
                 return False
@@ -180,7 +198,7 @@ class Lane:
             self._start_if_needed()
 
     def _leave(self, loan: Loan | None) -> None:
-        """Leaves the reply to a worker. Can be repeated."""
+        """Hands a loan to a worker, which reads the reply. Calling this twice is harmless."""
         if loan:
             loan.is_left = True
             self._runtime.start(self.drain)
@@ -190,7 +208,8 @@ class Lane:
             if not (left := [loan for loan in self._loans if loan.is_left]):
                 return None
             if len(left) > 1:
-                # Starts that coincide give one worker, and this reply may never come.
+                # Start another worker for the other loans. Simultaneous starts are merged into one
+                # worker, and this one may wait long for its reply.
                 self._runtime.start(self.drain)
             self._busy += 1
             self._loans.remove(left[0])
@@ -208,7 +227,9 @@ class Lane:
             await self._put_back(loan.sender, loan.epoch)
 
     def _next_queue(self, busy: int) -> deque[Request] | None:
-        """The most urgent requests that may be sent with so many connections in use by workers."""
+        """Returns the most urgent queue with requests, or None if it may not send while workers use
+        `busy` connections.
+        """
         bounds = self._bounds
         busy += len(self._loans)
         for priority, queue in self._queues.items():
@@ -222,7 +243,9 @@ class Lane:
             self._runtime.start(self.drain)
 
     def _reserve(self) -> Request | None:
-        """Counts one more connection as busy, if a request waits for it, and returns that."""
+        """If a request is waiting and a connection is free, counts that connection as busy and
+        returns the request.
+        """
         with self._runtime.mutex:
             if not (queue := self._next_queue(self._busy + 1)):
                 return None
@@ -231,10 +254,13 @@ class Lane:
             return queue[0]
 
     async def _send_pipeline(self, borrowed: BorrowedClient | None, outcomes: Outcomes) -> None:
-        """Fills in the outcomes even if the task is cancelled, so that no request is forgotten."""
+        """Sends one batch, and appends to `outcomes` even if the task is cancelled, so that no
+        request is forgotten.
+        """
         connection, batch = None, []
         try:
-            # Before connecting: a failover meanwhile must not make the connection look new.
+            # Read the epoch before connecting, so that a failover during the connect marks the
+            # connection as outdated.
             epoch = self._topology.epoch
             connection = await self._connection(borrowed)
             batch = self._take_batch()
@@ -253,7 +279,8 @@ class Lane:
         outcomes: Outcomes,
     ) -> None:
         cause = error if isinstance(error, Exception) else InterruptedError("cancelled")
-        # The queued requests fail too: they need the cause, and maybe another server.
+        # Fail the queued requests too, so that they learn the cause and can be routed to another
+        # server.
         outcomes += [(request, cause) for request in batch + self._take_all()]
         if connection:
             await connection.close()

@@ -1,4 +1,7 @@
-"""A process's waiters for one key of a quorum, and the one connection that blocks for them."""
+"""The queue of this process's waiters for one key of a quorum.
+
+They share one connection for BLOCK.
+"""
 
 from collections import OrderedDict
 
@@ -9,17 +12,18 @@ from .coordinators import Coordinators
 
 
 class LocalQueue:
-    """Its callers hold the runtime's mutex while they join or leave."""
+    """The waiters for one key. Callers must hold the runtime's mutex for `join` and `leave`."""
 
     def __init__(self, runtime: Runtime, coordinators: Coordinators) -> None:
-        # Whether a coordinator has said that the lock is taken, and none has failed since.
+        # True if a coordinator has said that the lock is taken, and no coordinator has failed
+        # since.
         self.is_contended = False
         # The last error, unless a coordinator has answered since.
         self.cause: Exception | None = None
         self._runtime = runtime
         self._coordinators = coordinators
         self._waiters: OrderedDict[Event, None] = OrderedDict()
-        # Between two requests: the connection, and the coordinator that it leads to.
+        # The connection while no request is using it, with the index of its coordinator.
         self._idle: tuple[Connection, int] | None = None
 
     @property
@@ -39,7 +43,10 @@ class LocalQueue:
             self._idle = None
 
     def send(self, index: int, request: Request) -> None:
-        """Sends a request with BLOCK, once. Its expiry closes the connection and fails it."""
+        """Sends a request with BLOCK, without retries.
+
+        If the request expires, its connection is closed and it fails.
+        """
         self._runtime.start(lambda: self._block(index, request))
 
     async def _block(self, index: int, request: Request) -> None:

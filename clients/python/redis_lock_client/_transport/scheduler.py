@@ -28,9 +28,10 @@ class Scheduler:
     def add(
         self, lease: Scheduled, due: float, renewed_key: bytes | None, on_drop: OnDrop = None
     ) -> None:
-        """If the lease is garbage by `due`, calls `on_drop` and warns about `renewed_key`.
+        """Calls `lease.on_due` at the instant `due`.
 
-        A fixed lease has no `renewed_key`, because it is meant to expire.
+        If the lease has been garbage-collected by then, calls `on_drop` and logs a warning about
+        `renewed_key` instead. A fixed lease passes no key, because it is meant to expire.
         """
         with self._runtime.mutex:
             if due not in self._groups:

@@ -1,7 +1,8 @@
-"""The transport, subscriber and scheduler that the locks of a process share.
+"""A session holds the transport, subscriber and scheduler that the locks of a process share.
 
 redis-py gives no notice when a client is closed. So all clients with the same settings share one
-session, which closes whatever is idle: a client per call leaves nothing behind.
+session, which closes its connections when they are idle. A program that creates a client for each
+call then leaks nothing.
 """
 
 import copy
@@ -32,7 +33,7 @@ from .ttl_limit import TtlLimit
 from .warnings import Warnings
 
 SWEEP_INTERVAL = 1.0
-# A sweep that begins this late shows a busy event loop.
+# If a sweep of idle connections starts this many seconds late, the event loop counts as busy.
 BUSY_LAG = 0.25
 CANNOT_WAIT = (
     "a signal handler or a finalizer has interrupted the lock package, so this call cannot wait for"
@@ -68,15 +69,20 @@ class Session:
         return self._pid != os.getpid()
 
     def can_wait(self) -> bool:
-        """False in a signal handler or finalizer that holds up the work it would wait for."""
+        """Whether the current code may block until the server replies.
+
+        This is false in a signal handler or finalizer that has interrupted work which the reply
+        depends on.
+        """
         return self.runtime.can_wait() and not (self.borrowed and self.borrowed.is_interrupted())
 
     async def prepare_to_wait(self) -> bool:
-        """Like `can_wait`, but first removes the obstacles that can be removed."""
+        """Like `can_wait`, but first frees a leaked mutex, and allows a hook on a worker to wait."""
         if self.can_wait():
             return True
         await self.runtime.reclaim_mutex()
-        # On a worker this may be a hook of a client. A connection without a mutex is not for those.
+        # On a worker, the caller may be a hook of the Redis client. Let it wait, unless the client
+        # is not thread-safe.
         if not self.borrowed or self.borrowed.is_thread_safe:
             self.runtime.allow_job_to_wait()
         return self.can_wait()
@@ -86,7 +92,9 @@ class Session:
             raise LockError(CANNOT_WAIT)
 
     def can_send_in_place(self) -> bool:
-        """Whether a request goes through the application's client, and needs no other thread."""
+        """Whether this thread can send a request through the application's client, without a
+        worker.
+        """
         if not self.borrowed or not self.borrowed.needs_callers_thread:
             return False
         return not self.borrowed.is_interrupted() and not self.runtime.is_background()
@@ -95,7 +103,9 @@ class Session:
         return self._holder_class(self.encode(key), self.encode(owner), ttl_ms, key, self.borrowed)
 
     def failure(self, doing: str, cause: Exception | None) -> Exception:
-        """The error of a call whose time is over: the last real cause, or else a timeout."""
+        """Builds the error for a call that ran out of time: its last failure other than a timeout,
+        or else a timeout.
+        """
         if cause and not self.library.is_timeout(cause):
             return explain(cause)
         return self.transport.timeout(doing, cause)
@@ -115,7 +125,8 @@ class Session:
     async def _sweep(self) -> None:
         with self.runtime.mutex:
             due, self._sweep_at = self._sweep_at, None
-        # A busy loop takes so long to open a connection that the next renewal could be too late.
+        # Keep idle connections while the event loop is busy. Reconnecting would take so long that
+        # the next renewal could be too late.
         if due is None or self.runtime.now() < due + BUSY_LAG:
             await self._close_idle(self._idle_time)
         if self.transport.has_connections:
@@ -123,7 +134,7 @@ class Session:
 
 
 class ServerSession(Session):
-    """To a single server, the primary under Sentinel, or a cluster."""
+    """A session with a single server, the primary under Sentinel, or a cluster."""
 
     transport: Transport
 
@@ -135,7 +146,9 @@ class ServerSession(Session):
         runtime.at_shutdown(self.transport.close_idle)
 
     def through(self, borrowed: BorrowedClient) -> "ServerSession":
-        """The session of a borrowed client. It shares this one's threads and connections."""
+        """Returns a session that sends through a borrowed client, and shares this one's threads and
+        connections.
+        """
         session = copy.copy(self)
         session.borrowed = borrowed
         return session
@@ -145,7 +158,8 @@ class ServerSession(Session):
         await super().close_unused(deadline)
 
     async def _close_idle(self, seconds: float) -> None:
-        # The server takes a closed connection for the death of the waiters that last used it.
+        # Keep the connections while callers wait. The server treats a waiter as dead when the
+        # connection that it last used is closed.
         if not self.subscriber.has_waiters:
             await super()._close_idle(seconds)
 
@@ -165,7 +179,9 @@ class QuorumSession(Session):
 
 
 class SessionSource:
-    """Takes the place of a client, and has sessions of its own."""
+    """The base class of `MemoryServer`: an object that replaces a client and provides its own
+    sessions.
+    """
 
     def _session(self, kind: type[Runtime]) -> ServerSession:
         raise NotImplementedError
@@ -184,7 +200,8 @@ def session_of(client: Client | Quorum, kind: type[Runtime]) -> ServerSession | 
     key = (os.getpid(), kind.domain(), *destinations)
     if session := _quorums.get(key):
         return session
-    # Never borrowed: a client's own retry would find the lock that its first attempt took.
+    # A quorum never sends through the application's clients. A client's own retry would find the
+    # lock taken by its first attempt.
     runtime = kind()
     topologies = [topology_of(runtime, library, each) for each in client.coordinators]
     return _register(_quorums, key, QuorumSession(runtime, topologies))
@@ -205,7 +222,7 @@ def server_session_of(client: Client, kind: type[Runtime]) -> ServerSession:
 
 
 def own_session_of(client: Client, kind: type[Runtime]) -> ServerSession:
-    """The session that takes nothing but its settings from the client."""
+    """Returns the session that uses the package's own connections, with the client's settings."""
     library = library_of(client, kind.is_async)
     destination = destination_of(library, client)
     key = os.getpid(), kind.domain(), destination
@@ -217,7 +234,10 @@ def own_session_of(client: Client, kind: type[Runtime]) -> ServerSession:
 
 
 def _register(sessions: MutableMapping[Hashable, S], key: Hashable, session: S) -> S:
-    """Returns the first session of a key: a re-entry finds its lease only in the same one."""
-    # The `setdefault` of a weak dictionary takes several steps.
+    """Stores a new session, or returns the one that another thread stored first.
+
+    There must be only one for each key, because a re-entry looks for its lease by session.
+    """
+    # Take the mutex, because `setdefault` on a weak dictionary is not atomic.
     with session.runtime.mutex:
         return sessions.setdefault(key, session)

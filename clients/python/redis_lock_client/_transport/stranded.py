@@ -1,7 +1,8 @@
 """Releases the attempts that ended in NOQUORUM.
 
-Their coordinator may have lost the nodes after they voted, and then cannot undo the votes. In an
-outage every attempt ends like that, so only one release is in flight, and a failure causes a pause.
+A coordinator may lose contact with the nodes after they have voted, and then cannot undo the votes.
+In an outage every attempt ends in NOQUORUM, so only one release is in flight at a time, and a
+failure causes a pause.
 """
 
 import os
@@ -23,7 +24,11 @@ class StrandedVotes:
         self._pid = os.getpid()
 
     def add(self, holder: Holder, is_client_closed: Callable[[], bool]) -> None:
-        """A full list takes no more, since the first attempts of an outage have the votes."""
+        """Queues an attempt for release.
+
+        A full list refuses new ones, because the first attempts of an outage are those that got
+        votes.
+        """
         with self._runtime.mutex:
             if len(self._attempts) < MAX_ATTEMPTS:
                 end = self._runtime.now() + min(holder.ttl, DURATION)
@@ -43,7 +48,7 @@ class StrandedVotes:
                 (release,) = await release_once(self._runtime, self._coordinators, [holder])
                 with self._runtime.mutex:
                     if not self._coordinators.is_final(release):
-                        # The failure may be due to the key, so let the other attempts go first.
+                        # The failure may concern only this key, so let the other attempts go first.
                         self._attempts.rotate(-1)
                         return
                     self._attempts.popleft()
@@ -53,7 +58,8 @@ class StrandedVotes:
     def _first(self) -> Holder | None:
         with self._runtime.mutex:
             if self._pid != os.getpid():
-                # Greenlets survive a fork, and would read replies from the parent's sockets.
+                # Stop in a forked child. Greenlets survive a fork, and would read replies from the
+                # parent's sockets.
                 self._attempts.clear()
             while self._attempts:
                 if self._attempts[0].is_wanted(self._runtime.now()):

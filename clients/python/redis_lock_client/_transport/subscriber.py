@@ -1,4 +1,4 @@
-"""One subscription, which hands each notification to the waiter that it names."""
+"""A session's Pub/Sub subscription, which passes each notification to the waiter that it names."""
 
 from collections.abc import Callable
 
@@ -18,12 +18,13 @@ from .._protocol.replies import describe
 from .._runtime.base import Runtime
 from .transport import Transport
 
-# How often the subscriber checks whether it should end or move.
+# How often, in seconds, the subscriber checks whether it should stop or move to another server.
 TICK = 0.25
 # How long a subscription may be silent before a PING tests it.
 PING_INTERVAL = 3.0
 
-# Gets a notification, or None if notifications may have been lost or the channel has changed.
+# Called with a notification. It gets None if notifications may have been missed or the channel has
+# changed, so that the waiter asks again.
 Listener = Callable[[bytes | None], None]
 
 
@@ -43,7 +44,12 @@ class Subscriber:
 
     @property
     def channel(self) -> str:
-        """For NOTIFY. With the suffix, the server takes a waiter that does not react for dead."""
+        """The channel to pass to NOTIFY.
+
+        Its suffix asks the server to put the grant into the message, and to treat a waiter that
+        does not react as dead. That needs a working subscription, so the suffix is omitted while
+        waiters poll.
+        """
         return self._name if self.is_refused else self._name + GRANT_SUFFIX
 
     @property
@@ -70,7 +76,8 @@ class Subscriber:
             await self._runtime.sleep(TICK / 10)
 
     async def _run(self) -> None:
-        # The outer loop serves a waiter that arrives just as the inner one ends.
+        # The outer loop restarts the subscription for a waiter that arrives just as the inner loop
+        # ends.
         while self._begin():
             try:
                 while self._listeners:
@@ -128,7 +135,8 @@ class Subscriber:
 
     async def _listen(self, connection: Connection, epoch: int) -> None:
         started = heard = now = self._runtime.now()
-        # Counted, not timed: a process that was blocked could not read the reply.
+        # The timeout of a PING is counted in polls, not in seconds, because a process that was
+        # blocked could not read the reply.
         polls_since_ping = None
         while (self._listeners or now < self._linger_until) and epoch == self._topology.epoch:
             message = await connection.poll(TICK)

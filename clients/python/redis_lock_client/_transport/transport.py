@@ -21,7 +21,8 @@ from .._runtime.base import Runtime
 from .lane import Bounds, Idle, Lane, Outcomes
 from .warnings import Warnings
 
-# Nodes that disagree about a slot would pass a request back and forth.
+# This limit is needed because cluster nodes that disagree about a slot would redirect a request for
+# ever.
 MAX_REDIRECTIONS = 5
 
 
@@ -30,14 +31,18 @@ Plan = Mapping[Priority, tuple[str, Bounds]]
 
 
 def _plan(total: int, renewals: int, pipelines: bool) -> Plan:
-    """Keeps connections for renewals, unless there is only one."""
+    """Splits `total` connections into a lane for renewals and one for other requests.
+
+    A single connection is shared by both.
+    """
     others = "others", Bounds(max(total - renewals, 1), pipelines)
     kept = ("renewals", Bounds(renewals, pipelines)) if total > 1 else others
     return dict.fromkeys(Priority, others) | {Priority.RENEWAL: kept}
 
 
 SERVER = _plan(CONNECTIONS, renewals=1, pipelines=True)
-# Each command of a quorum blocks its connection. A probe does until the slowest node has answered.
+# A quorum's commands block their connection, so nothing is pipelined. A probe blocks until the
+# slowest node has answered, so probes have their own lane.
 COORDINATOR: Plan = dict.fromkeys(
     Priority, ("requests", Bounds(QUORUM_CONNECTIONS, reserve=QUORUM_RESERVE))
 ) | {Priority.PROBE: ("probes", Bounds(1))}
@@ -58,13 +63,15 @@ class Transport:
         self._plan = plan
         self._warnings = warnings
         self._on_use = on_use
-        # By server, source of connections and name. The lanes of the application's pools last only
-        # while they have work, since there may be a pool for each call.
+        # Keyed by server, source of connections and lane name. The values are weak, so that a lane
+        # for an application's pool lasts only while it has work: there may be a new pool for each
+        # call.
         self._lanes: weakref.WeakValueDictionary[Hashable, Lane] = weakref.WeakValueDictionary()
         self._own_lanes: list[Lane] = []
-        # Those for clients that are not borrowed.
+        # A cache of the lanes for clients that are not borrowed, by server and priority.
         self._usual_lanes: dict[tuple[Address | None, Priority], Lane] = {}
-        # A renewal takes any idle connection: in a busy event loop a new one takes many turns.
+        # The lanes of a server share their idle connections, so that a renewal can take any of
+        # them. Opening a new one takes many turns of a busy event loop.
         self._idle: dict[Hashable, Idle] = {}
         self._unrouted: list[Request] = []
         self._wants_lookup = False
@@ -88,10 +95,11 @@ class Transport:
     async def send_as_caller(
         self, request: Request, until: float, pause: Callable[[float], Awaitable[None]]
     ) -> None:
-        """Sends a request whose reply the caller relies on.
+        """Sends a request on behalf of a caller that waits for the reply.
 
-        If only this thread can tell the key, all attempts are made here, and none after `until`
-        but the first. A retry in the background could be granted another key.
+        If the client must be used on the caller's thread, all attempts are made here, and no retry
+        starts after `until`. A retry in the background could have a different prefix, and lock the
+        wrong key.
         """
         borrowed: BorrowedClient | None = request.holder.borrowed
         if not borrowed or not borrowed.needs_callers_thread:
@@ -99,7 +107,8 @@ class Transport:
             lane = self._usual_lanes.get((address, request.priority))
             if not lane or not is_simple(request.command) or not lane.send_directly(request, until):
                 self.send(request)
-            # Also with the reply at hand, since others may have queued for its connection.
+            # If no worker can start, drain even when the reply has arrived, because other requests
+            # may be waiting for its connection.
             if not request.has_reply or self._runtime.is_starved():
                 await self.drain_if_starved()
             return
@@ -113,7 +122,8 @@ class Transport:
                     if request.is_single:
                         request.finish(InterruptedError("interrupted"))
                     elif request.priority is Priority.RELEASE:
-                        # A signal must not leave the lock held. Nobody reads this copy's reply.
+                        # Resend the release in the background, so that a signal does not leave the
+                        # lock held. Nobody reads that reply.
                         self.send(request)
                     raise
                 reply = error
@@ -139,7 +149,8 @@ class Transport:
         """Like `send`, but also works where no thread can start, as in an `atexit` handler."""
         borrowed: BorrowedClient | None = request.holder.borrowed
         if borrowed and not borrowed.is_thread_safe:
-            # No other thread can tell the database. If this fails, the place ends by its `keep`.
+            # Send from this thread, because no other can find out the client's database. If this
+            # fails, the place in the queue expires after `keep`.
             with contextlib.suppress(Exception):
                 await self.send_as_caller(request, 0.0, self._runtime.sleep)
         else:
@@ -166,12 +177,13 @@ class Transport:
             self._runtime.start(self._look_up)
 
     async def close_idle(self, seconds: float = 0.0) -> None:
-        """Closes the connections that have been unused for this long."""
+        """Closes the connections that have been idle for at least `seconds`."""
         lanes = self._own_lanes.copy()
         for lane in lanes:
             await lane.close_idle(seconds)
         if not self.has_connections:
-            # Without a connection, a failover goes unnoticed.
+            # Without an open connection a failover would go unnoticed, so the known addresses are
+            # no longer trusted.
             for lane in lanes:
                 self._topology.suspect(lane.address, None)
 
@@ -216,7 +228,8 @@ class Transport:
             elif target := self._topology.redirect(reply, address):
                 self._redirect(request, reply, target)
             else:
-                # A cancelled task says nothing about the server, and the loop may be ending.
+                # `InterruptedError` means that our own task was cancelled. That is no reason to
+                # look up the primary, and the loop may be shutting down.
                 if self._library.is_transient(reply) and not isinstance(reply, InterruptedError):
                     self._topology.suspect(address, reply)
                     self.request_lookup()
@@ -245,7 +258,7 @@ class Transport:
             else:
                 self._finish(request, error)
         if retries:
-            # One pause for all keeps them in order, and in one pipeline.
+            # All failed requests share one back-off, which keeps them in order and in one pipeline.
             pause = backoff(min(request.failures for request in retries))
             self._runtime.call_later(pause, lambda: self._send_again(retries))
 

@@ -5,14 +5,15 @@ import math
 from .._protocol.replies import allowed_ttl_ms
 from .._runtime.base import Runtime
 
-# After so many seconds a new lock asks for its whole ttl again, in case the limit has risen.
+# After this many seconds the limit is forgotten, so that new locks ask for their whole ttl in case
+# it has been raised.
 MEMORY = 60.0
 
 
 class TtlLimit:
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
-        # The limit, and when it is forgotten.
+        # The limit in milliseconds, and the instant at which it is forgotten.
         self._known = 0, -math.inf
 
     def apply(self, ttl_ms: int, shortest_ms: int) -> int:
@@ -21,7 +22,10 @@ class TtlLimit:
         return min(ttl_ms, limit_ms) if is_usable else ttl_ms
 
     def learn(self, reply: object, asked_ms: int, shortest_ms: int) -> int | None:
-        """The ttl to ask for in place of a refused one, unless that would be too short."""
+        """Learns the limit from a refusal, and returns the ttl to ask for instead.
+
+        Returns None if the reply is no such refusal, or if the limit is below `shortest_ms`.
+        """
         if not (limit_ms := allowed_ttl_ms(reply, asked_ms)):
             return None
         self._known = limit_ms, self._runtime.now() + MEMORY

@@ -1,4 +1,4 @@
-"""Logs from a job of its own, so that a slow handler delays no renewal."""
+"""Logs warnings from a background job, so that a slow log handler delays no renewal."""
 
 import math
 
@@ -14,7 +14,8 @@ BEHIND = (
 
 class Warnings:
     def __init__(self, runtime: Runtime) -> None:
-        # Whether the last try met a quiet time.
+        # Whether the latest final request of an acquisition was refused because of the server's
+        # quiet time.
         self.is_quiet = False
         self._runtime = runtime
         self._pending: list[tuple[str, tuple[object, ...]]] = []
@@ -23,7 +24,7 @@ class Warnings:
         self._behind_until = -math.inf
 
     def begin_outage(self, cause: Exception) -> None:
-        """Logs once for all waiters."""
+        """Logs that the server is unreachable, once per outage however many callers wait."""
         with self._runtime.mutex:
             if not self._is_outage:
                 self._is_outage = True
@@ -33,7 +34,10 @@ class Warnings:
         self._is_outage = False
 
     def note_late_renewal(self, waited: float, ttl: float) -> None:
-        """Logs once, until renewals have been on time for a whole lease."""
+        """Logs that renewals fall behind.
+
+        The warning is repeated only after a whole ttl without a late renewal.
+        """
         now = self._runtime.now()
         if now > self._behind_until:
             self.add(BEHIND, waited, ttl)
@@ -62,10 +66,11 @@ class Warnings:
 
 
 class Backlog:
-    """Tells whether the renewals of one lane wait because there are too many of them.
+    """Detects that the renewals of one lane wait because there are too many of them.
 
-    A silent server or a paused process stops the queue once, and then it drains quickly. An
-    overloaded queue moves slowly all the time. So the longest standstill of a wait does not count.
+    A silent server or a paused process stops the queue once, and afterwards it drains quickly. An
+    overloaded queue moves slowly all the time. So the longest standstill is subtracted from each
+    renewal's wait.
     """
 
     def __init__(self, warnings: Warnings) -> None:
