@@ -1,6 +1,7 @@
-"""Blocking locks under the fake clock: real threads that take turns with the event loop.
+"""Runs blocking locks under the fake clock, on real threads that take turns with the event loop.
 
-Only what blocks is replaced: events, timers, the pool of workers, the socket and `select.poll`.
+Only the parts that block are replaced: events, timers, the pool of workers, the socket and
+`select.poll`.
 """
 
 import asyncio
@@ -15,12 +16,13 @@ from streams import Stream
 from redis_lock_client import Lock, MultiLock
 from redis_lock_client._runtime.threads import ThreadRuntime, run
 
-# In real seconds. A thread that keeps its turn for so long blocks on something real.
+# A thread that keeps its turn for this many real seconds is blocked on something that was not
+# replaced.
 STUCK = 30
 
 
 class Turns(threading.Thread):
-    """Runs only while the loop waits for it."""
+    """A thread that runs only while the event loop waits for it."""
 
     def __init__(self, function):
         super().__init__(daemon=True)
@@ -37,7 +39,10 @@ class Turns(threading.Thread):
 
 
 async def in_thread(function, *arguments):
-    """A cancellation is raised where the thread blocks, as a signal handler's exception is."""
+    """Runs a function on a `Turns` thread.
+
+    A cancellation is raised where the thread blocks, like a signal handler's exception.
+    """
     thread = Turns(lambda: function(*arguments))
     thread.start()
     while work := thread.to_loop.get(timeout=STUCK):
@@ -84,7 +89,7 @@ class RuntimeEvent:
 
 
 def lock_classes(loop):
-    """`Lock` and `MultiLock` on the clock of a `FakeTimeLoop`."""
+    """Returns subclasses of `Lock` and `MultiLock` that use the clock of a `FakeTimeLoop`."""
 
     class FakeTimeRuntime(ThreadRuntime):
         now = staticmethod(loop.now)
@@ -108,7 +113,7 @@ def lock_classes(loop):
 
 
 class Socket(asyncio.Protocol):
-    # The package lends only the sockets of the standard library.
+    # The package's direct path accepts only sockets of the standard library, so pose as one.
     __module__ = "socket"
 
     def __init__(self, on_command, timeout):
@@ -153,7 +158,7 @@ class Socket(asyncio.Protocol):
 
 
 class Poll:
-    """In place of `select.poll`."""
+    """A replacement for `select.poll` that works with the fake socket."""
 
     def register(self, socket, events):
         self._socket = socket
@@ -163,7 +168,9 @@ class Poll:
 
 
 def blocking_client(on_command):
-    """`on_command` gets the stream, the words, and a future for the reply."""
+    """Returns a blocking client that calls `on_command` with the stream, the words and a future for
+    the reply.
+    """
 
     class Scripted(redis.Connection):
         def _connect(self):

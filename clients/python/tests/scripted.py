@@ -11,14 +11,14 @@ from redis_lock_client._runtime.tasks import AsyncioRuntime
 
 
 class FakeTimeLoop(asyncio.SelectorEventLoop):
-    """Where a real loop would sleep, this one moves its clock."""
+    """An event loop that advances its clock instead of sleeping."""
 
     def __init__(self):
         loop = self
         self.clock = 1000.0
-        # How far a jump has put the package's clock ahead of the timers.
+        # How many seconds `jump` has put the package's clock ahead of the loop's timers.
         self._lead = 0.0
-        # Gets its result when nothing is left to run at the present time.
+        # A future that completes when nothing is left to run at the current time.
         self._idle = None
 
         class Selector(selectors.DefaultSelector):
@@ -56,7 +56,8 @@ class FakeTimeRuntime(AsyncioRuntime):
 
     @staticmethod
     def domain():
-        # The id of a loop can come again, and each test needs a new session.
+        # Return the loop itself: a new loop can reuse an old one's id, and each test needs a new
+        # session.
         return asyncio.get_running_loop()
 
 
@@ -69,7 +70,9 @@ class FakeTimeMultiLock(AsyncMultiLock):
 
 
 def scripted_client(on_command):
-    """`on_command` gets the connection, the words, and a future for the reply."""
+    """Returns a client that calls `on_command` with the connection, the words and a future for the
+    reply.
+    """
 
     class Scripted(redis.asyncio.Connection):
         def __init__(self, **options):
@@ -125,7 +128,9 @@ def run_with_fake_time(main):
 
 
 async def end_background_work():
-    """The package's shutdown starts tasks for requests that no script answers any more."""
+    """Shuts the package down, and cancels its tasks, whose requests no script would answer any
+    more.
+    """
     await asyncio.get_running_loop().shutdown_asyncgens()
     while tasks := asyncio.all_tasks() - {asyncio.current_task()}:
         for task in tasks:

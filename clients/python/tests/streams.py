@@ -6,7 +6,7 @@ import io
 
 import redis.asyncio
 
-# In place of a reply: the server closes the connection.
+# A test passes this instead of a reply, to make the server close the connection.
 BROKEN = object()
 
 
@@ -77,7 +77,9 @@ class Stream(asyncio.Transport):
 
 
 def streamed_client(on_command, is_direct):
-    """`on_command` gets the stream, the words, and a future for the reply."""
+    """Returns a client that calls `on_command` with the stream, the words and a future for the
+    reply.
+    """
 
     class Streamed(redis.asyncio.Connection):
         async def _connect(self):
@@ -89,7 +91,7 @@ def streamed_client(on_command, is_direct):
             self._writer = asyncio.StreamWriter(stream, protocol, self._reader, loop)
 
     class Hooked(Streamed):
-        """The package leaves a connection with a hook to its workers."""
+        """A connection with an overridden method, which the package never uses for direct requests."""
 
         def pack_commands(self, commands):
             return super().pack_commands(commands)

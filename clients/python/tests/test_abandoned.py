@@ -1,4 +1,4 @@
-"""The bounds of a quorum's repeated releases. The lease table has their timing."""
+"""The limits on a quorum's repeated releases. The lease table tests their timing."""
 
 import asyncio
 import os
@@ -24,7 +24,7 @@ def test_the_newest_attempts_are_released_eight_at_a_time():
         session = FakeTimeLock(Quorum([scripted_client(on_command)]), "k")._session()
         for number in range(1100):
             session.abandoned.add(session.holder("k", str(number)))
-        # A full list has two seconds between its rounds.
+        # With a full list, the pause between rounds is about two seconds.
         await asyncio.sleep(2.5)
         assert sorted(owners) == list(range(1100 - 1024, 1100))
         assert max(in_flight) == 8
@@ -75,7 +75,8 @@ def test_closing_a_quorum_ends_its_own_releases_only(failure):
         for lock in locks:
             with pytest.raises(redis.RedisError):
                 await lock.try_acquire()
-        # The first releases of an unanswered attempt are retried for a lease, closed or not.
+        # The first releases of an unanswered attempt are retried for one ttl, even if the client is
+        # closed.
         await asyncio.sleep(25 if isinstance(failure, redis.ConnectionError) else 0)
         released.clear()
         await asyncio.sleep(2.2)

@@ -21,7 +21,7 @@ def is_own(kind):
 
 
 def describe_function(name, function):
-    """A line for each parameter, so that a new one changes no other line."""
+    """Yields one line for each parameter, so that adding a parameter changes no other line."""
     signature = inspect.signature(function)
     kind = "async def" if inspect.iscoroutinefunction(function) else "def"
     yield f"{name}: {kind} -> {inspect.formatannotation(signature.return_annotation)}"

@@ -1,4 +1,4 @@
-"""The warning that renewals fall behind, on a fake clock."""
+"""Tests the warning that renewals fall behind, on a fake clock."""
 
 import asyncio
 

@@ -16,7 +16,7 @@ def lose_lock_during(server, work):
                 async with AsyncLock(client, "k", ttl=1):
                     server.call("DEL", "k")
                     await work()
-            # A cancellation that outlived the block would end this.
+            # If a cancellation leaked out of the block, it would interrupt this sleep.
             await asyncio.sleep(0.05)
 
     asyncio.run(main())

@@ -14,7 +14,10 @@ from testkit.tls import TlsServer
 
 
 def attempt(kind, port, call="try_acquire", wait=0, **options):
-    """Makes a call on a new lock, with one of the ways in which requests are sent."""
+    """Calls a method of a new lock.
+
+    `kind` selects threads or asyncio, and an own or borrowed connection.
+    """
     module = redis.asyncio if "asyncio" in kind else redis
     client = module.Redis(host="127.0.0.1", port=port, **options)
     if "borrowed" in kind:
@@ -33,7 +36,9 @@ def attempt(kind, port, call="try_acquire", wait=0, **options):
 
 @pytest.fixture
 def silent_port():
-    """Like a plain server with a handshake that has no line break, and so is no command yet."""
+    """A port that never answers, like a server without TLS that takes a handshake for an incomplete
+    command.
+    """
     with socket.create_server(("127.0.0.1", 0)) as listener:
         yield listener.getsockname()[1]
 

@@ -110,7 +110,7 @@ def test_a_client_per_call_shares_one_subscription(server):
             with Lock(client, str(number)):
                 pass
     assert len(server.call("PUBSUB", "CHANNELS")) <= 1
-    # The test's own, four for requests, and the subscriber.
+    # The six connections are the test's own, four for requests, and the subscriber's.
     assert int(server.info("clients")["connected_clients"]) <= 6
 
 

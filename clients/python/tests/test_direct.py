@@ -1,4 +1,6 @@
-"""A caller that sends without a worker, and each way in which a worker takes over."""
+"""Tests the direct path, on which a caller sends its own request, and each way that a worker takes
+over.
+"""
 
 import asyncio
 import collections
@@ -37,7 +39,7 @@ class Caller:
 
     def connect(self, port, **settings):
         self.client = self.module.Redis(host="127.0.0.1", port=port, **settings)
-        # A worker opens the connection.
+        # Take a first lock, so that a worker opens the connection that later requests use directly.
         self.lock()
 
     def lock(self, key="k", wait=20, **settings):
@@ -79,7 +81,9 @@ def proxy(server):
 
 @pytest.fixture
 def workers(monkeypatch):
-    """What workers have done, by port: those of earlier tests may still be retrying."""
+    """Records the workers' calls by server port, because workers of earlier tests may still be
+    retrying.
+    """
     done = collections.defaultdict(list)
 
     def record(name):
@@ -98,7 +102,9 @@ def workers(monkeypatch):
 
 @pytest.fixture
 def patient(monkeypatch):
-    """No reply counts as slow, however busy the machine is."""
+    """Raises the time after which a worker takes over, so that a busy machine does not trigger
+    that.
+    """
     monkeypatch.setattr(direct, "DIRECT_WAIT", 1.0)
 
 
@@ -205,14 +211,15 @@ def test_a_silent_connection_does_not_hold_up_a_slow_reply(proxy):
     async def main():
         client = redis.asyncio.Redis(host="127.0.0.1", port=proxy.port)
         async with AsyncLock(client, "k") as lock:
-            # Its request blocks one connection, so that the next lock opens a second.
+            # The stalled extension occupies one connection, so that the next lock opens a second
+            # one.
             stall = proxy.stall(b"LOCK.RENEW")
             extension = asyncio.create_task(lock.extend(30))
             await asyncio.to_thread(stall.wait)
             assert await AsyncLock(client, "other", renew=False).try_acquire()
             stall.end()
             await extension
-        # The timers of these requests run out.
+        # Let the direct path's timers for the requests so far expire.
         await asyncio.sleep(direct.DIRECT_WAIT)
         lock._session().transport._own_lanes[0]._is_near = True
         sent, silent, slow = proxy.record(), proxy.stall(b"silent"), proxy.stall(b"slow")
@@ -221,7 +228,7 @@ def test_a_silent_connection_does_not_hold_up_a_slow_reply(proxy):
             for key in ("silent", "slow")
         )
         await asyncio.sleep(0)
-        # Both replies are left to workers in one turn of the loop.
+        # Block the loop, so that both timers fire in one turn and both replies are left to workers.
         time.sleep(2 * direct.DIRECT_WAIT)
         await asyncio.sleep(direct.DIRECT_WAIT)
         slow.end()
@@ -347,7 +354,7 @@ def test_a_signal_during_the_wait_reaches_the_caller(server, proxy, patient, err
 
     def send():
         stall.wait()
-        # The caller gives up the interpreter between sending and waiting.
+        # Give the caller time to get from sending the request to waiting for its reply.
         time.sleep(0.05)
         signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
 

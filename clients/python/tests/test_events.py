@@ -1,4 +1,4 @@
-"""What the shared scenarios cannot show of the events: Python's own ways to lock and to fail."""
+"""Tests of events that the shared scenarios cannot cover: Python's own ways to lock and to fail."""
 
 import asyncio
 import functools
@@ -56,7 +56,7 @@ def listen():
 
 @pytest.fixture
 def heard(listen):
-    # Locks that earlier tests left behind have no watch, and so send no event.
+    # Locks that earlier tests left behind were mostly taken without a listener, and send no event.
     listen(heard := Heard())
     return heard
 
@@ -182,7 +182,8 @@ def test_a_loss_during_the_event_of_the_grant_follows_it(memory, listen):
     def revoke(event):
         if event.outcome == "granted":
             memory.revoke("k")
-            # A loss that is posted at once would be delivered in this time.
+            # If the loss were posted at once, the background thread would deliver it during this
+            # wait.
             threading.Event().wait(0.1)
 
     listen(revoke)
@@ -404,7 +405,7 @@ def test_the_readme_shows_waits_in_opentelemetry(client, monkeypatch):
     monkeypatch.delenv("OTEL_SDK_DISABLED", raising=False)
     exporter, reader, provider = InMemorySpanExporter(), InMemoryMetricReader(), TracerProvider()
     provider.add_span_processor(SimpleSpanProcessor(exporter))
-    # The global providers can be set only once in a process.
+    # Patch the getters, because OpenTelemetry's global providers can be set only once in a process.
     monkeypatch.setattr(trace, "get_tracer", provider.get_tracer)
     monkeypatch.setattr(metrics, "get_meter", MeterProvider([reader]).get_meter)
     exec(example("README.md", "opentelemetry"), names := {})

@@ -1,4 +1,4 @@
-"""The package leaves its application alone."""
+"""Tests that the package does not disturb the application that uses it."""
 
 import contextvars
 import gc
@@ -35,7 +35,9 @@ def test_nothing_keeps_a_client_alive_after_close(server):
 
 
 def test_a_background_thread_starts_without_the_variables_of_its_caller(monkeypatch):
-    """Free-threaded Python copies those that `start` sees."""
+    """Free-threaded Python gives a new thread the context variables that are set when `start` is
+    called.
+    """
     tenant, seen = contextvars.ContextVar("tenant"), {}
     tenant.set("shop")
     start = threading.Thread.start

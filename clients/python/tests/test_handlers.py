@@ -15,7 +15,8 @@ from redis_lock_client.compat import RedisPyLock
 from redis_lock_client.testing import MemoryServer
 from testkit import wait_until
 
-# A release that hangs raises after the timeout. No lease ends by itself during a test.
+# With these settings a release that hangs raises after 10 seconds, and no lease expires during a
+# test.
 SETTINGS = {"ttl": 600, "failover_timeout": 10}
 REFUSAL = "a signal handler or a finalizer has interrupted"
 
@@ -28,7 +29,9 @@ def take(pending):
 
 
 def tracer(seen, pending, results):
-    """Calls a pending handler at each line of the package that is not among those seen."""
+    """Returns a trace function that runs one pending handler at each line of the package not yet in
+    `seen`.
+    """
 
     def trace(frame, event, _argument):
         place = frame.f_code.co_filename, frame.f_lineno
@@ -73,7 +76,9 @@ WAYS = [by_release, by_closing_a_generator, by_release_of_several, by_release_of
 
 
 class Prefixed(redis.Redis):
-    """Counts as a client that changes keys, and so is used on the caller's thread."""
+    """The override makes this a client that may change keys, which the package uses on the caller's
+    thread.
+    """
 
     def execute_command(self, *words, **options):
         return super().execute_command(*words, **options)
@@ -105,7 +110,8 @@ def test_a_release_at_each_line_of_a_try_a_check_and_a_release(server, kind, cap
     with Lock(client, "bystander", ttl=6, failover_timeout=10):
         for work in try_in_vain, try_check_and_release:
             while True:
-                # One at a time: a release under way would keep the work off its usual path.
+                # Run one handler per pass, because a release in progress would push the work off
+                # its usual path.
                 sys.settrace(tracer(seen, pending := [next(releases)], results))
                 try:
                     work(client)
@@ -145,7 +151,7 @@ def test_a_release_at_each_line_of_the_background(server, client, caplog):
 
 def test_a_release_leaves_the_only_connection_to_the_interrupted_request(server, monkeypatch):
     client = Prefixed(port=server.port, single_connection_client=True)
-    # As with valkey-py, whose single connection has no mutex.
+    # Imitate valkey-py, whose single connection has no mutex.
     client._single_connection_client = False
     server.call("LOCK.ACQUIRE", "taken", "other", 600_000)
     releases, read = [by_release(client, "k")], client.connection.read_response
@@ -172,7 +178,7 @@ def test_redis_pys_lock_is_released_on_the_thread_that_knows_its_key(server, is_
             return super().execute_command(name, *words, **options)
 
     client = Tenants(port=server.port, single_connection_client=is_single)
-    # As with valkey-py, whose single connection has no mutex.
+    # Imitate valkey-py, whose single connection has no mutex.
     client._single_connection_client = False
     lock = client.lock("k", timeout=600, lock_class=RedisPyLock)
     assert lock.acquire() and server.call("EXISTS", "tenant:k")

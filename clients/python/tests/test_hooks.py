@@ -1,4 +1,4 @@
-"""The application's code that the package's workers call may use locks."""
+"""Tests that application code may use locks when one of the package's workers calls it."""
 
 import threading
 
@@ -16,7 +16,9 @@ def uses():
 
 @pytest.fixture
 def hook(server, uses):
-    """On a worker, takes a lock twice and notes whether that has worked."""
+    """Returns a hook that takes a lock twice when a worker calls it, and records whether that
+    worked.
+    """
     other = redis.Redis(port=server.port, db=1)
 
     def use_a_lock():

@@ -51,7 +51,7 @@ def test_the_process_can_lock_after_many_interrupts(client, alarm):
 
 
 def test_a_mutex_that_an_interrupt_left_locked_is_released():
-    """What Python 3.14 does at a moment that no test can choose."""
+    """Imitates a leak that Python 3.14 causes at a moment which a test cannot choose."""
     mutex = ThreadRuntime().mutex
 
     async def work():
@@ -72,7 +72,8 @@ def test_a_shared_object_survives_an_interrupt_at_each_call(server, client):
         calls = itertools.count()
 
         def profile(frame, event, _argument):
-            # Nothing can guard the first instruction of `__exit__`.
+            # Skip the call of `__exit__` itself, because no code can handle an interrupt before its
+            # first instruction.
             is_own = "redis_lock_client" in frame.f_code.co_filename
             is_call = event == "call" and frame.f_code.co_name != "__exit__"
             if is_own and is_call and next(calls) == goal:
@@ -87,7 +88,9 @@ def test_a_shared_object_survives_an_interrupt_at_each_call(server, client):
             sys.setprofile(interrupt_at(goal))
             with lock:
                 pass
-            # A generator that is being closed drops the exception.
+            # Python removes a profile function that has raised. If it is still set, all calls have
+            # been covered. A missing exception proves nothing, because a closing generator swallows
+            # it.
             if sys.getprofile():
                 break
         except Interrupt:
@@ -98,7 +101,9 @@ def test_a_shared_object_survives_an_interrupt_at_each_call(server, client):
 
 
 def test_a_signal_that_does_not_wake_the_wait_ends_it_soon(server, client, alarm):
-    """A signal for another thread is like one that comes just before the main thread blocks."""
+    """A signal sent to another thread does not wake the main thread, like one that arrives just
+    before it blocks.
+    """
 
     def send():
         wait_until("it waits", lambda: server.call("PUBSUB", "CHANNELS") and server.waited("k"))

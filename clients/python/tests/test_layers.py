@@ -14,7 +14,7 @@ from redis_lock_client import Lock
 from redis_lock_client._adapter.internals import ASSURED, OPTIONAL, REQUIRED
 
 PACKAGE = pathlib.Path(__file__).parents[1] / "redis_lock_client"
-# From the bottom to the top.
+# The layers, from the lowest to the highest.
 LAYERS = [
     ["_errors", "_info", "_protocol"],
     ["_runtime"],
@@ -26,7 +26,7 @@ LAYERS = [
     ["__init__", "compat", "_redis_py", "testing"],
 ]
 LEVELS = {name: level for level, names in enumerate(LAYERS) for name in names}
-# The last two extend redis-py's own lock classes.
+# `compat` and `_redis_py` may import redis-py because they extend its lock classes.
 KNOW_LIBRARIES = {"_adapter", "compat", "_redis_py"}
 NODES = [
     (path.relative_to(PACKAGE).with_suffix("").parts, node)
@@ -36,7 +36,9 @@ NODES = [
 
 
 def imports():
-    """Each importing module with the absolute name of what it imports."""
+    """Yields each import in the package, as the importing module and the absolute name that it
+    imports.
+    """
     for module, node in NODES:
         if isinstance(node, ast.Import):
             yield from ((module, alias.name.split(".")) for alias in node.names)

@@ -25,7 +25,7 @@ from redis_lock_client._transport.lane import Loan
 TABLE = json.loads((pathlib.Path(__file__).parents[2] / "conformance/leases.json").read_text())
 TIMES = "ttl", "wait", "keep", "hold_at_least", "hold_at_most", "failover_timeout"
 ERRORS = {Deadlock: "deadlock", LockBusy: "busy", QueueFull: "queue-full", LockLost: "lost"}
-# For the rounding of floats, in seconds.
+# The tolerance for rounding errors of floats, in seconds.
 EPSILON = 1e-6
 
 
@@ -63,10 +63,13 @@ class Case:
         return await method(*arguments)
 
     async def warm_up(self):
-        """Leaves an idle connection for the caller, and another that stays lent to somebody."""
+        """Prepares the direct path: one connection is idle for the caller, and another stays lent
+        out.
+        """
         self.rules = [{"request": ".*", "reply": 1}]
         lock = self.lock_class(self.client, "first")
-        # Workers send the first round. The second shows that the server is near.
+        # Workers send the first round and open the connection. The second round marks the server as
+        # near.
         for _ in range(2):
             await self.call(lock.acquire)
             await self.call(lock.release)
@@ -150,13 +153,13 @@ class Case:
             self.lock = self.lock_class(self.client, "k", owner="o", **settings)
         await self.call(self.lock.acquire)
         for lock in self.lock._locks if keys else [self.lock]:
-            # Where `async with` puts the cancellation of its work.
+            # Listen through `on_loss`, the callback by which `async with` cancels its work.
             lock._lease().on_loss = lambda: setattr(self, "is_told", True)
         tokens = [self.lock.tokens[key] for key in sorted(keys)] if keys else [self.lock.token]
         return " ".join(map(str, tokens))
 
     def is_held(self):
-        """What both ways to ask say."""
+        """Returns whether the lock is held, and checks that `held` and `check()` agree."""
         try:
             self.lock.check()
         except LockError:
@@ -297,7 +300,7 @@ def test_case(case, sent_directly):
     assert not sent_directly
 
 
-# A quorum has workers only.
+# A quorum has no direct path, so its cases are left out.
 @pytest.mark.parametrize(
     "case",
     [case for case in TABLE["cases"] if not case.get("quorum")],

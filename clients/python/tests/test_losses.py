@@ -16,7 +16,7 @@ def run(server, work):
     async def main():
         async with redis.asyncio.Redis(port=server.port) as client:
             result = await asyncio.wait_for(work(client), 30)
-            # A cancellation that outlived the block would end this.
+            # If a cancellation leaked out of the block, it would interrupt this sleep.
             await asyncio.sleep(0.05)
             return result
 

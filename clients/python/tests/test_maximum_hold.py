@@ -1,4 +1,7 @@
-"""What only Python has of `hold_at_most`. The lease table and the scenarios have the rest."""
+"""Tests of `hold_at_most` that are specific to Python.
+
+The lease table and the scenarios cover the rest.
+"""
 
 import asyncio
 

@@ -1,4 +1,7 @@
-"""What only Python has of locks in memory. The conformance suite compares them with a server."""
+"""Tests of `MemoryServer` that are specific to Python.
+
+The conformance suite compares it with a real server.
+"""
 
 import asyncio
 import datetime
@@ -125,7 +128,7 @@ def test_threads_end_once_nothing_is_held_or_awaited():
 
 def test_a_release_leaves_the_renewals_of_other_locks(memory):
     with Lock(memory, "k", ttl=0.9):
-        # With another ttl, it has a timer of its own.
+        # This lock has a different ttl, and so a timer of its own, which its release cancels.
         with Lock(memory, "other", ttl=60):
             pass
         assert not Lock(memory, "k").try_acquire(wait=1.0)
@@ -133,7 +136,7 @@ def test_a_release_leaves_the_renewals_of_other_locks(memory):
 
 @pytest.fixture(params=[False, True], ids=["standing", "ticking"])
 def frozen(request):
-    """With the arguments that the README gives."""
+    """Freezes the time with the `freeze_time` call that the README recommends."""
     [call] = re.findall(r"`(freeze_time\(.*?\))`", README.read_text())
     with eval(call, {"freeze_time": partial(freezegun.freeze_time, tick=request.param)}) as clock:
         assert datetime.date.today().year == 2030

@@ -1,4 +1,4 @@
-"""The application's connection and its files stay its own."""
+"""Tests that the package neither misuses the application's connection nor runs its files."""
 
 import asyncio
 import os
@@ -25,7 +25,9 @@ class Prefixing(valkey.Valkey):
 
 
 def single(kind, server):
-    """A client in database 3, and the threads that use its connection."""
+    """Returns a single-connection client in database 3, and the set of threads that use its
+    connection.
+    """
     client, threads = kind(port=server.port, single_connection_client=True), set()
     client.execute_command("SELECT", 3)
     send = client.connection.send_packed_command
@@ -47,7 +49,7 @@ def test_a_single_connection_is_renewed_in_its_database(server, kind):
         granted = client.pexpiretime("k")
         wait_until("the lease is renewed", lambda: client.pexpiretime("k") > granted > 0)
         assert redis.Redis(port=server.port, db=3).exists(key)
-    # Only redis-py has a mutex.
+    # Workers may use the connection only with redis-py's client, which guards it with a mutex.
     assert (threads == {threading.current_thread()}) == (kind is not redis.Redis)
 
 
@@ -99,7 +101,7 @@ def test_a_stall_leaves_an_asyncio_connection_in_its_database(server):
 def test_a_file_or_folder_named_valkey_is_not_run(tmp_path, file):
     (tmp_path / file).parent.mkdir(exist_ok=True)
     (tmp_path / file).write_text("raise SystemExit('the file was run')\n")
-    # Without site-packages, valkey-py is not installed.
+    # `-S` hides site-packages, so that the real valkey-py is not found.
     done = subprocess.run(
         [sys.executable, "-S", "-c", "import redis_lock_client"],
         cwd=tmp_path,

@@ -44,7 +44,7 @@ def test_a_forked_child_of_multiprocessing_waits_for_releases_in_the_background(
 
 def test_an_exit_waits_only_briefly_for_releases_in_the_background(server):
     paused = environment(server) | {"PAUSE_MS": "600000", "LOCKS": "40"}
-    # A second for each of the program's locks would be too long.
+    # If the exit waited one second for each of the 40 locks, it would exceed this timeout.
     subprocess.run(
         [sys.executable, PROGRAMS / "exit_in_handler.py"], env=paused, timeout=30, check=True
     )

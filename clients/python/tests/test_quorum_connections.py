@@ -1,4 +1,4 @@
-"""Who gets a coordinator's connections. The clock is fake."""
+"""Tests which requests get a coordinator's connections, on a fake clock."""
 
 import asyncio
 
@@ -10,7 +10,9 @@ REPLIES = {"LOCK.QACQUIRE": [7, 5900], "LOCK.QRENEW": 5900, "LOCK.QRELEASE": 1}
 
 
 class Coordinator:
-    """Answers after a delay, and notes the most acquisitions that it had at once."""
+    """A fake coordinator that answers after a delay, and records the peak number of concurrent
+    acquisitions.
+    """
 
     def __init__(self, delay):
         self.delay = delay
@@ -21,7 +23,8 @@ class Coordinator:
 
     def on_command(self, connection, words, reply):
         self.connections.add(connection)
-        # A second request would wait behind the first, which blocks the connection.
+        # Detect pipelining: a second request would wait behind the first, which blocks the
+        # connection.
         self.pending[connection] = "pipelined" if connection in self.pending else words[0]
         count = list(self.pending.values()).count("LOCK.QACQUIRE")
         self.most_acquisitions = max(self.most_acquisitions, count)

@@ -19,7 +19,8 @@ from redis_lock_client._transport.transport import Transport
 from testkit import wait_until
 from testkit.proxy import Proxy
 
-# A thread that is rightly kept out cannot be waited for, so it gets this long to get in.
+# A test cannot wait for a thread that is correctly blocked. It gives the thread this many seconds
+# to get through by mistake.
 CHANCE = 0.2
 
 
@@ -162,7 +163,7 @@ def test_a_connection_that_is_lent_during_a_failover_is_not_kept(proxy, before, 
 def test_a_lent_connection_is_not_idle_for_a_second_caller(server, client, before, is_near):
     def meanwhile():
         assert idle_connections(lock) == []
-        # The first opens a connection, which the second finds idle.
+        # The first try opens a connection, and the second finds it idle and sends directly.
         has_sent = before(DirectSocket, "ask", lambda: None)
         for _ in range(2):
             assert not Lock(client, "taken").try_acquire()

@@ -1,4 +1,4 @@
-"""What only Python has of several keys as one lock. The conformance suite has the rest."""
+"""Tests of `MultiLock` that are specific to Python. The conformance suite covers the rest."""
 
 import asyncio
 import itertools
@@ -66,13 +66,13 @@ def test_a_named_owner_that_starts_over_does_not_deadlock_with_its_first_round()
             wait_until("it waits", lambda: Lock(server, "c").inspect().waiters)
             server.set_reachable(False)
             server.revoke("b")
-            # Longer than the call waits for its releases.
+            # The outage has to last longer than the call waits for its releases.
             time.sleep(1.5)
             server.revoke("c")
             server.set_reachable(True)
             return outcome.result()
 
-    # The pauses between retries are random, and decide which request reaches the server first.
+    # Run many times, because random back-offs decide which request reaches the server first.
     with ThreadPoolExecutor(20) as pool:
         assert all(pool.map(run, range(20)))
 
@@ -97,7 +97,7 @@ def test_threads_that_share_a_decorated_function_take_turns(client):
 
 def test_a_reply_just_as_the_release_begins_to_wait_is_not_missed(monkeypatch):
     class Racing(Request):
-        """Gets its reply right after the caller has seen that it has none."""
+        """A request whose reply arrives right after the caller has seen that it has none."""
 
         def __getattribute__(self, name):
             value = super().__getattribute__(name)

@@ -1,4 +1,6 @@
-"""Tracers leave the package on its own connections. Other wrappers get every request."""
+"""Tests that tracers leave the package on its own connections, and other wrappers get every
+request.
+"""
 
 import functools
 import threading
@@ -46,7 +48,7 @@ def opentelemetry(client):
     RedisInstrumentor.instrument_client(client, tracer_provider=NoOpTracerProvider())
 
 
-# These three are stand-ins with the shapes of ddtrace 4.18, newrelic 14.1 and elastic-apm 6.26.
+# These three functions imitate how ddtrace 4.18, newrelic 14.1 and elastic-apm 6.26 wrap a client.
 def datadog(client):
     wrap(type(client), "execute_command", of_module("ddtrace.contrib.internal.redis.patch"))
 
@@ -66,7 +68,7 @@ def elastic(client):
 
 @pytest.fixture
 def client(server):
-    """Of classes that a test may patch."""
+    """A client whose class and connection class are new subclasses, which a test may patch."""
     connection = type("Connection", (redis.Connection,), {})
     pool = redis.BlockingConnectionPool(
         port=server.port, max_connections=2, timeout=0.1, connection_class=connection
@@ -101,7 +103,8 @@ def test_a_traced_client_locks_while_its_pool_is_empty(server, client, tracers):
 def test_a_tracer_hides_no_prefix(server, client, trace, order):
     for patch in [lambda _: wrap(type(client), "execute_command", adds_prefix), trace][::order]:
         patch(client)
-    # A patch of the object keeps the method that its class had then.
+    # OpenTelemetry patches the instance, and so keeps calling the method from before the class got
+    # its prefix.
     key = "k" if (trace, order) == (opentelemetry, -1) else "shop:k"
     client.set("k:probe", 1)
     assert server.call("EXISTS", f"{key}:probe")
@@ -130,7 +133,7 @@ def test_a_prefixing_client_per_request_leaves_no_thread_or_connection(server):
 
 
 def test_a_prefixing_client_renews_side_by_side(server):
-    """One at a time, a round of renewals would take twice as long as the lease."""
+    """If the locks were renewed one at a time, a round would take twice as long as the lease."""
     proxy = Proxy(server)
     try:
         client = Prefixing(port=proxy.port)

@@ -1,4 +1,4 @@
-"""What a try sends after a failure. The clock is fake."""
+"""Tests which requests `try_acquire` sends after a failure, on a fake clock."""
 
 import asyncio
 

@@ -22,7 +22,7 @@ ERRORS = {
 
 
 def reply(request, fields):
-    # In one write, since threads reply side by side.
+    # Send the line in one write, so that the replies of concurrent threads do not interleave.
     line = json.dumps({"id": request["id"], **fields}) + "\n"
     os.write(sys.stdout.fileno(), line.encode())
 
@@ -34,7 +34,10 @@ def failure(error):
 
 @functools.cache
 def prepare(flavour, kind):
-    """Patches the library as such an application does. No tracer has anywhere to send to."""
+    """Applies the tracer or patch of this client flavour, as an application would.
+
+    The tracers send nothing.
+    """
     if flavour == "sentry":
         tracers.start_sentry()
     elif flavour == "opentelemetry":
@@ -67,7 +70,9 @@ def create_client(request):
 
 
 def connect(request):
-    """The Redis clients, and what locks are made from."""
+    """Returns the Redis clients, and the object to pass to locks: a client, a quorum or a
+    `MemoryServer`.
+    """
     if request["kind"] == "memory":
         return [], MemoryServer()
     if request["kind"] != "quorum":
@@ -78,7 +83,7 @@ def connect(request):
 
 
 def control(server, request):
-    """The requests to a `MemoryServer`."""
+    """Runs a request that controls a `MemoryServer`, such as `occupy` or `revoke`."""
     if request["op"] == "held_keys":
         return {"keys": server.held_keys()}
     getattr(server, request["op"])(request.get("key", request.get("reachable")))

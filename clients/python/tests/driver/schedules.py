@@ -1,4 +1,4 @@
-"""The callers of the scenario of random schedules, and the switches between their threads."""
+"""The callers for the scenario of random schedules, and a hook that forces thread switches."""
 
 import asyncio
 import random
@@ -10,20 +10,20 @@ from redis_lock_client import AsyncLock, Lock
 from redis_lock_client._transport import lane
 
 SETTINGS = {"ttl": 30, "failover_timeout": 20}
-# A thread stops at one in so many of the package's calls and returns. Most stops are just long
-# enough for a switch, and some for another thread to get a reply and deal with it.
+# A thread pauses at one in `STOP_ODDS` of the package's calls and returns. Half of the pauses only
+# allow a thread switch. The others can let another thread get a reply and handle it.
 STOP_ODDS = 50
 STOPS_S = [0, 0, 0.0001, 0.001]
 USUAL_DELAY_S = 0.002
 
 
 def count_server_as_near():
-    """But for its longer stalls. On a busy machine callers would seldom send side by side."""
+    """Raises the threshold for a near server, so that callers send directly even on a busy machine."""
     lane.NEAR = 0.02
 
 
 def force_switches(seed):
-    """In all threads that start from now on, the package's too."""
+    """Makes all threads that start from now on, including the package's, pause at random points."""
     chance, next_stop = random.Random(seed), 0.0
 
     def stop_sometimes(frame, _event, _argument):
@@ -32,8 +32,8 @@ def force_switches(seed):
         if is_hit and (start := time.monotonic()) >= next_stop:
             seconds = chance.choice(STOPS_S)
             time.sleep(seconds)
-            # A busy machine wakes the thread late, maybe with the mutex. Unless that time is made
-            # up for, the stops alone let leases expire.
+            # A busy machine wakes the thread late, perhaps while it holds the mutex. Skip pauses
+            # for as long as that delay, or the pauses alone would let leases expire.
             end = time.monotonic()
             if (delay := end - start - seconds) > USUAL_DELAY_S:
                 next_stop = max(next_stop, end + delay)
@@ -43,7 +43,7 @@ def force_switches(seed):
 
 
 def rounds_of(request):
-    """What to do next, and for how long to pause after it."""
+    """Yields random actions, each with the pause that follows it, until the request's time is over."""
     chance, end = random.Random(request["seed"]), time.monotonic() + request["ms"] / 1000
     while True:
         yield chance.choice(request["does"]), chance.random() * request["pause"] / 1000

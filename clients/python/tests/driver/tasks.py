@@ -1,4 +1,4 @@
-"""A task for each lock, which works under it until it is told to release it."""
+"""The asyncio driver. Each lock gets a task, which holds it until a request releases it."""
 
 import asyncio
 import contextlib
@@ -56,7 +56,9 @@ class Work:
         return outcome.result()
 
     def unless_lost(self):
-        """The lock, unless a loss has ended its block: no work could use it after that."""
+        """Returns the lock, or raises `LockLost` if a loss has ended its block, as real work would
+        find.
+        """
         if self.was_told.is_set():
             raise LockLost("the block has ended")
         return self.lock
@@ -74,7 +76,9 @@ async def trying(lock):
 
 @contextlib.asynccontextmanager
 async def holding(lock):
-    """Unlike `async with lock`, a loss does not end it, so scenarios can see the other keys."""
+    """Holds a lock without cancelling the task on a loss, so that scenarios can check the other
+    keys.
+    """
     await lock.acquire()
     yield lock
     if not await lock.release():

@@ -1,4 +1,8 @@
-"""Acquires on the main thread, which signals interrupt, and on others while it is busy."""
+"""The driver for threads.
+
+It acquires on the main thread, so that a signal can cancel the wait. While the main thread is busy,
+it uses other threads.
+"""
 
 import contextlib
 import json
@@ -37,7 +41,8 @@ class Threads:
         self.clients, self.client = [], None
         self.locks = {}
         self.inspections = {}
-        # The thread of each re-entrant lock.
+        # Maps each re-entrant lock to the single-thread executor on which it is acquired and
+        # re-entered.
         self.homes = {}
         self.for_main = queue.SimpleQueue()
         self.main_is_busy = False

@@ -1,4 +1,4 @@
-"""Ends with events pending for a slow listener, and forks meanwhile. Prints who delivered what."""
+"""Forks and exits while events are pending for a slow listener. Prints which process got each."""
 
 import multiprocessing
 import os

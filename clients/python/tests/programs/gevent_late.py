@@ -1,4 +1,4 @@
-"""As `gunicorn -k gevent --preload`: the lock is made and used before gevent patches."""
+"""Uses a lock before and after gevent's patch, as happens with `gunicorn -k gevent --preload`."""
 
 import os
 import time

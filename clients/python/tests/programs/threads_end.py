@@ -6,7 +6,8 @@ import time
 from redis_lock_client import Lock, MultiLock
 from redis_lock_client.testing import MemoryServer
 
-# Less than a real server's idle workers last, and than the time to the first renewal.
+# These seconds are fewer than a normal worker's idle time, and fewer than the time to the first
+# renewal.
 PATIENCE = 3
 
 

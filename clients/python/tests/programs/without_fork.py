@@ -1,4 +1,4 @@
-"""As on Windows."""
+"""Takes a lock on a Python that has no `fork`, as on Windows."""
 
 import importlib
 import os
