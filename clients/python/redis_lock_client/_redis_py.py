@@ -121,7 +121,7 @@ class Operations:
         return self._seems_owned(self._session.encode(token))
 
     def _seems_owned(self, owner: bytes) -> bool:
-        """Answers `owned()` from local state, for a signal handler or finalizer that cannot wait."""
+        """Answers `owned()` from local state, for a handler or finalizer that cannot wait."""
         session = self._session
         if leases := list(_renewed.get((session, session.encode(self._key), owner), ())):
             return any(lease.seems_held for lease in leases)

@@ -82,7 +82,7 @@ class RedisPyLock(redis.lock.Lock):
 
 
 class AsyncRedisPyLock(redis.asyncio.lock.Lock):
-    """A `redis.asyncio.lock.Lock` whose waiters get the lock in order of arrival, without polling."""
+    """A `redis.asyncio.lock.Lock` whose waiters are served in order, without polling."""
 
     renewed_ttl: float = RedisPyLock.renewed_ttl
 

@@ -91,7 +91,7 @@ def streamed_client(on_command, is_direct):
             self._writer = asyncio.StreamWriter(stream, protocol, self._reader, loop)
 
     class Hooked(Streamed):
-        """A connection with an overridden method, which the package never uses for direct requests."""
+        """A connection with an overridden method, which rules out the direct path."""
 
         def pack_commands(self, commands):
             return super().pack_commands(commands)

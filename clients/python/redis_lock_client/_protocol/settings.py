@@ -10,7 +10,7 @@ from .constants import GRACE
 
 
 class _Unset(float):
-    """A default value that an `is` test can distinguish from the same number passed by the caller."""
+    """A default value that `is` can distinguish from the same number passed by the caller."""
 
 
 DEFAULT_TTL: float = _Unset(30.0)

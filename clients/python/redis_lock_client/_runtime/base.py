@@ -73,14 +73,14 @@ class Runtime(ABC):
         """
 
     def is_background(self) -> bool:
-        """Whether this is one of the package's threads, on which waiting is not allowed at present."""
+        """Whether this is one of the package's threads, on which waiting is not allowed now."""
         return False
 
     def allow_job_to_wait(self) -> None:  # noqa: B027
         """Lets the application's code on this worker wait for locks, until the current job ends."""
 
     def refuse_waiting(self) -> contextlib.AbstractContextManager[None]:
-        """Makes `can_wait` false on this thread, during a step that all other requests depend on."""
+        """Makes `can_wait` false on this thread, during a step that all requests depend on."""
         return contextlib.nullcontext()
 
     def allow_waiting(self) -> contextlib.AbstractContextManager[None]:

@@ -77,7 +77,7 @@ class Session:
         return self.runtime.can_wait() and not (self.borrowed and self.borrowed.is_interrupted())
 
     async def prepare_to_wait(self) -> bool:
-        """Like `can_wait`, but first frees a leaked mutex, and allows a hook on a worker to wait."""
+        """Like `can_wait`, but first frees a leaked mutex, and lets a hook on a worker wait."""
         if self.can_wait():
             return True
         await self.runtime.reclaim_mutex()

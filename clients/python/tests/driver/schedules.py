@@ -18,7 +18,7 @@ USUAL_DELAY_S = 0.002
 
 
 def count_server_as_near():
-    """Raises the threshold for a near server, so that callers send directly even on a busy machine."""
+    """Raises the threshold for a near server, so that callers send directly on a busy machine."""
     lane.NEAR = 0.02
 
 
@@ -43,7 +43,7 @@ def force_switches(seed):
 
 
 def rounds_of(request):
-    """Yields random actions, each with the pause that follows it, until the request's time is over."""
+    """Yields random actions, each with a pause to follow it, until the request's time is over."""
     chance, end = random.Random(request["seed"]), time.monotonic() + request["ms"] / 1000
     while True:
         yield chance.choice(request["does"]), chance.random() * request["pause"] / 1000
