@@ -31,7 +31,7 @@ UNGUARDABLE = frozenset(
 
 
 class Memory:
-    """The state that all connections of one `MemoryServer` share, across threads and event loops."""
+    """The state that a `MemoryServer`'s connections share, across threads and event loops."""
 
     def __init__(self, data: Any = None) -> None:
         if data is not None and (isinstance(data, type) or not hasattr(data, "execute_command")):

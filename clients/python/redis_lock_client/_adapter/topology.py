@@ -85,7 +85,7 @@ class Topology:
         self._awaits_tls = False
 
     def timeout(self, doing: str, last: Exception | None = None) -> Exception:
-        """Builds the error for a call that ran out of time without any error other than timeouts."""
+        """Builds the error for a call that ran out of time and had only timeouts."""
         reason = NO_TLS if self._awaits_tls else str(last or "") or "no reply from the server"
         error = self.library.timeout(f"timeout {doing}: {reason}")
         error.__cause__ = last

@@ -30,7 +30,7 @@ def may_change_keys(library: Library, client: Any) -> bool:
 
 
 def sends_unseen(library: Library, raw: Any) -> bool:
-    """Whether a connection's methods for writing and reading are the library's own, without hooks."""
+    """Whether a connection's I/O methods are the library's own, without hooks."""
     methods = raw.pack_commands, raw.send_packed_command, raw.read_response
     return _are_own(library, raw, methods)
 

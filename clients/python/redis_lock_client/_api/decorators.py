@@ -67,7 +67,7 @@ def _check_async(function: Callable[..., object]) -> None:
 
 
 def _check_result(function: Callable[..., object], result: object) -> None:
-    """Refuses a coroutine or generator that another decorator has hidden behind a plain function."""
+    """Refuses a coroutine or generator that another decorator hides behind a plain function."""
     if inspect.iscoroutine(result):
         result.close()
         raise TypeError(ASYNC)

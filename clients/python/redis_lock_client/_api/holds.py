@@ -99,7 +99,7 @@ class Holds:
         self._acquiring.discard(caller)
 
     def shut_out(self, caller: Caller) -> None:
-        """Hides other callers' holds from this caller, so that its later `release` cannot end them."""
+        """Hides other callers' holds from this caller, so that its `release` cannot end them."""
         self._add_rival(caller)
         self._is_contended = True
 

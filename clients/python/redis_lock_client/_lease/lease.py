@@ -91,7 +91,7 @@ class Lease:
             raise self.loss_error(f"{self.holder.name!r} is no longer held")
 
     def loss_error(self, text: str) -> LockLost:
-        """Builds a `LockLost` with this text, followed by the reason for the loss if there is one."""
+        """Builds a `LockLost` with this text, followed by the reason for the loss, if any."""
         self._note_expiry()
         error = LockLost(f"{text}: {self._reason}" if self._reason else text)
         if self._cause:
@@ -124,7 +124,7 @@ class Lease:
             await self._renew_as_caller(ttl_ms)
 
     async def detach(self) -> None:
-        """Stops the lease in this process but leaves it on the server, so that it can be exported."""
+        """Stops the lease in this process but leaves it on the server, for an export."""
         self.check()
         await self.session.check_can_wait()
         with self._renewing_as_caller():
