@@ -424,3 +424,17 @@ def test_the_readme_shows_waits_in_opentelemetry(client, monkeypatch):
     [counter] = reader.get_metrics_data().resource_metrics[0].scope_metrics[0].metrics
     counts = {point.attributes["outcome"]: point.value for point in counter.data.data_points}
     assert counts == {"granted": 3, "busy": 3, "released": 3}
+
+
+def test_all_keys_are_released_before_a_listener_hears_of_one(server, listen):
+    class Patched(redis.Redis):
+        """With this client the keys are released one by one, on the caller's thread."""
+
+        def execute_command(self, *words, **options):
+            return super().execute_command(*words, **options)
+
+    held = []
+    listen(lambda _: held.append(server.call("EXISTS", "a", "b")))
+    with MultiLock(Patched(port=server.port), ["a", "b"]):
+        pass
+    assert held == [1, 2, 0, 0]

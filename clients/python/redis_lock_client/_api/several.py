@@ -10,6 +10,7 @@ from typing import Any, ClassVar, NoReturn, TypeVar
 from .._adapter.library import Client
 from .._adapter.quorum import Quorum
 from .._errors import Deadlock, LockBusy
+from .._lease.watch import postponing
 from .._protocol.commands import Name
 from .._protocol.constants import CANCELLATION_GRACE, GRACE
 from .._protocol.settings import DEFAULT_KEEP, DEFAULT_TTL, check_name, check_try_wait
@@ -248,6 +249,14 @@ class _Round:
 
 async def release_all(held: Held, patience: float | None = None) -> bool:
     """Releases all keys concurrently, and goes on with the others if one release fails."""
+    if watches := [hold.lease.watch for _, hold in held if hold.lease.watch]:
+        # The renewals of all keys stop at once, so one key's listener must not delay the others.
+        with postponing(watches):
+            return await _release_each(held, patience)
+    return await _release_each(held, patience)
+
+
+async def _release_each(held: Held, patience: float | None) -> bool:
     was_held, failures = True, []
     try:
         for lock, hold in held:

@@ -1,5 +1,8 @@
 """Turns one acquisition, and the hold that follows it, into exactly one event each."""
 
+import contextlib
+from collections.abc import Iterator
+
 from .._errors import Deadlock, LockBusy
 from .._protocol.commands import Name
 from .._protocol.replies import describe
@@ -23,6 +26,7 @@ class Watch:
         self._asked_at = self._granted_at = session.runtime.now()
         self._token = 0
         self._is_announced = False
+        self._is_postponed = False
         # A release, a timer and a signal handler may each report an end. The first entry counts.
         self._endings: list[HoldEnded] = []
         # This gets one item once the grant's event has been delivered. The thread that pops the
@@ -76,7 +80,7 @@ class Watch:
         self.end("abandoned", DROPPED)
 
     def _deliver_ending(self, on_caller: bool) -> None:
-        if self._endings:
+        if self._endings and not self._is_postponed:
             try:
                 self._may_deliver.pop()
             except IndexError:
@@ -92,6 +96,22 @@ class Watch:
             events.deliver_here(event)
         else:
             events.deliver_later(event)
+
+
+@contextlib.contextmanager
+def postponing(watches: list[Watch]) -> Iterator[None]:
+    """Holds back the events of these holds until the block ends."""
+    try:
+        for watch in watches:
+            watch._is_postponed = True
+        yield
+        for watch in watches:
+            watch._is_postponed = False
+            watch._deliver_ending(on_caller=True)
+    finally:
+        for watch in watches:
+            watch._is_postponed = False
+            watch._deliver_ending(on_caller=False)
 
 
 def watch_if_observed(session: Session, key: Name) -> Watch | None:
