@@ -1,6 +1,7 @@
-"""The operations of redis-py's lock, whose token is the module's owner.
+"""The operations behind `RedisPyLock` and `AsyncRedisPyLock`.
 
-Programs pass that token to other objects and processes, so the server alone says who holds a lock.
+redis-py's token is sent as the module's owner. Programs pass that token to other objects and
+processes, so only the server knows who holds a lock.
 """
 
 import contextlib
@@ -13,12 +14,16 @@ import redis.asyncio.lock
 import redis.lock
 from redis.exceptions import LockNotOwnedError
 
+from ._acquire.acquisition import busy
 from ._acquire.server import ServerAcquisition
 from ._acquire.waiters import waiters_of
 from ._errors import Deadlock, LockBusy, QueueFull, logger
 from ._info import Grant
 from ._lease.inspection import inspect
 from ._lease.lease import NOT_RELEASED, Lease
+from ._lease.release import GONE
+from ._lease.timed_holds import TimedHold, timed_hold_of
+from ._lease.watch import Watch, watch_if_observed
 from ._protocol.commands import Holder, Name
 from ._protocol.info import bytes_of
 from ._protocol.replies import describe
@@ -27,30 +32,34 @@ from ._runtime.base import Runtime
 from ._transport.calls import call
 from ._transport.session import Session, server_session_of
 
-# About three seconds of refused connections.
+# An acquisition gives up after this many failures, which takes about three seconds if connections
+# are refused.
 MAX_FAILURES = 8
 
-# An attribute beside the token: its owner, and the last known end of its lease.
+# The name of an attribute on `lock.local`. It stores the owner and the last known end of its lease.
 _LEASE_END = "_redis_lock_lease_end"
 
 _BASES = redis.lock.Lock, redis.asyncio.lock.Lock
-# By verb: redis-py's own scripts, whose effects the module's commands have.
+# The sources of redis-py's own Lua scripts, by operation. The module's commands have the same
+# effects.
 _SCRIPTS = {
     verb: [getattr(base, f"LUA_{verb.upper()}_SCRIPT") for base in _BASES]
     for verb in ("release", "extend", "reacquire")
 }
 
-# Locks without a timeout, by session, key and owner. They stay held when their object is dropped.
+# The leases of locks without a timeout, keyed by session, key and owner. This keeps them renewed
+# even if the lock object is dropped.
 _renewed: dict[tuple[Session, bytes, bytes], set[Lease]] = {}
 
 
 class _Acquisition(ServerAcquisition):
     def _takes_announced_grants(self) -> bool:
-        # A lock with a timeout is never renewed, so nothing would confirm the message.
+        # A grant that comes in a notification must be confirmed by a renewal, and a lock with a
+        # timeout is never renewed.
         return self._settings.renew
 
     def _note_failure(self, cause: Exception, failures: int) -> None:
-        # redis-py's lock does not wait for a server that is down.
+        # redis-py's own lock fails when the server is down, so this one gives up too.
         if failures >= MAX_FAILURES:
             self.fail(cause)
         else:
@@ -67,28 +76,39 @@ class Operations:
         self, sleep: float | None, blocking: bool | None, wait: float | None, token: Name | None
     ) -> bool:
         lock = self._lock
-        # Not only at the release, which would leave the lock held.
+        # Check the release script now. Refusing it only at the release would leave the lock held.
         _refuse_own_script(lock, "release")
         _warn_of_own_acquire(lock.__class__)
-        await self._session.check_can_wait()
         owner = self._session.encode(
             check_name("token", uuid.uuid4().hex if token is None else token)
         )
         settings = self._settings(blocking, wait)
+        watch = watch_if_observed(self._session, self._key)
+        try:
+            await self._session.check_can_wait()
+            await self._wait(settings, owner, lock.sleep if sleep is None else sleep, watch)
+        except BaseException as error:
+            if watch:
+                watch.fail(error)
+            if isinstance(error, LockBusy):
+                return False
+            raise
+        lock.local.token = owner
+        return True
+
+    async def _wait(
+        self, settings: Settings, owner: bytes, sleep: float, watch: Watch | None
+    ) -> None:
         deadline = self._session.runtime.now() + settings.wait
         while True:
             try:
-                await self._acquire(settings, owner, deadline)
-            except LockBusy:
-                return False
-            except (Deadlock, QueueFull):
-                # redis-py knows neither, and lets unrelated callers use one token.
+                return await self._acquire(settings, owner, deadline, watch)
+            except (Deadlock, QueueFull) as error:
+                # redis-py has neither error, and lets unrelated callers use the same token. So
+                # poll, as redis-py does.
                 if (left := deadline - self._session.runtime.now()) <= 0:
-                    return False
-                await self._session.runtime.sleep(min(lock.sleep if sleep is None else sleep, left))
-            else:
-                lock.local.token = owner
-                return True
+                    raise busy(settings) from error
+                await self._session.runtime.sleep(min(sleep, left))
 
     async def locked(self) -> bool:
         return (await inspect(self._session, self._key)).locked
@@ -101,16 +121,22 @@ class Operations:
         return self._seems_owned(self._session.encode(token))
 
     def _seems_owned(self, owner: bytes) -> bool:
-        """For a finalizer or signal handler that cannot wait for the server."""
+        """Answers `owned()` from local state, for a handler or finalizer that cannot wait."""
         session = self._session
         if leases := list(_renewed.get((session, session.encode(self._key), owner), ())):
             return any(lease.seems_held for lease in leases)
         known_owner, end = getattr(self._lock.local, _LEASE_END, (None, 0.0))
-        # No end is known for a token that the program has copied from another object.
+        # If the program has copied the token from another object, no end is known. Assume that it
+        # is held.
         return known_owner != owner or session.runtime.now() < end
 
     def _note_end(self, owner: bytes, end: float) -> None:
-        # A program may have replaced `local` with an object that takes only a token.
+        if timed := timed_hold_of(self._session, self._session.encode(self._key), owner):
+            timed.move_end(end)
+        self._store_end(owner, end)
+
+    def _store_end(self, owner: bytes, end: float) -> None:
+        # A program may have replaced `local` with an object that accepts no attribute but `token`.
         with contextlib.suppress(AttributeError):
             setattr(self._lock.local, _LEASE_END, (owner, end))
 
@@ -118,7 +144,8 @@ class Operations:
         _refuse_own_script(self._lock, "release")
         session, holder = self._session, self._session.holder(self._key, token)
         if not session.can_wait() and not session.can_send_in_place():
-            # Only the caller's thread can tell the database of a client that is not thread-safe.
+            # If the client is not thread-safe, another thread cannot find out which database it has
+            # selected.
             may_defer = not session.borrowed or session.borrowed.is_thread_safe
             if may_defer and session.runtime.defer(lambda: self._release_unattended(holder)):
                 return
@@ -132,12 +159,26 @@ class Operations:
             logger.warning(NOT_RELEASED, holder.quoted_key, describe(error))
 
     async def _release(self, holder: Holder) -> None:
-        # With several, as under different prefixes, the next renewal shows which one has ended.
+        watch = None
+        # Several leases can have the same key and owner, as under different prefixes. Then stop
+        # none: the next renewal shows which one was released.
         match list(_renewed.get((self._session, holder.key, holder.owner), ())):
             case [lease]:
                 lease.stop()
                 _forget(lease)
-        if (await call(self._session, holder, holder.release_anew(None))).reply != 1:
+                watch = lease.watch
+            case [] if timed := timed_hold_of(self._session, holder.key, holder.owner):
+                timed.stop()
+                watch = timed.watch
+        try:
+            was_held = (await call(self._session, holder, holder.release_anew(None))).reply == 1
+        except BaseException as error:
+            if watch:
+                watch.abandon(error)
+            raise
+        if watch:
+            watch.end("released" if was_held else "lost", None if was_held else GONE, True)
+        if not was_held:
             raise self._not_owned("release")
 
     async def extend(self, seconds: float, replaces: bool) -> Literal[True]:
@@ -168,19 +209,33 @@ class Operations:
             is_default_ttl=lock.renewed_ttl is DEFAULT_TTL,
         )
 
-    async def _acquire(self, settings: Settings, owner: bytes, deadline: float) -> None:
+    async def _acquire(
+        self, settings: Settings, owner: bytes, deadline: float, watch: Watch | None
+    ) -> None:
         acquisition = _Acquisition(self._session, settings, owner, deadline)
-        waiters = waiters_of(self._lock.redis)
+        waiters, lease, timed = waiters_of(self._lock.redis), None, None
         try:
             waiters.add(acquisition)
             lease = await acquisition.run()
-            # A renewed lease is known only while it is in `_renewed`.
-            self._note_end(owner, 0.0 if settings.renew else lease.term.end)
+            # Store no end for a renewed lease: it counts as held only while it is in `_renewed`.
+            self._store_end(owner, 0.0 if settings.renew else lease.term.end)
+            if watch:
+                lease.report_to(watch)
             if settings.renew:
                 _keep(lease)
+            elif watch:
+                timed = TimedHold(self._session, lease.holder, watch)
+                timed.start(lease.term.end)
+            if watch:
+                watch.announce_grant()
         except GeneratorExit:
             raise
         except BaseException:
+            if lease:
+                lease.stop()
+                _forget(lease)
+            if timed:
+                timed.stop()
             await acquisition.abandon()
             raise
         finally:
@@ -211,15 +266,21 @@ class Operations:
     def _not_owned(self, verb: str) -> Exception:
         kind: Any = LockNotOwnedError
         error: Exception = kind(f"Cannot {verb} a lock that's no longer owned")
-        # The constructor of redis-py 5.0 does not take the name.
+        # Set the attribute directly, because the constructor in redis-py 5.0 does not accept
+        # `lock_name`.
         vars(error)["lock_name"] = self._lock.name
         return error
 
 
 def _refuse_own_script(lock: Any, verb: str) -> None:
-    """A script cannot read the module's value, and skipping it could give another lease."""
+    """Raises `NotImplementedError` if the application has replaced one of redis-py's Lua scripts.
+
+    A script cannot read the module's value, and ignoring the script could give a different lease
+    than the application expects.
+    """
     name, source = f"lua_{verb}", f"LUA_{verb.upper()}_SCRIPT"
-    # Any use of redis-py's class leaves its own scripts there for subclasses to inherit.
+    # redis-py stores its own scripts on its class at first use, and subclasses inherit them. Those
+    # are not replacements.
     script = getattr(lock, name)
     if script is not None and getattr(script, "script", None) not in _SCRIPTS[verb]:
         replaced = name

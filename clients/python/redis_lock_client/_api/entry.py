@@ -1,4 +1,4 @@
-"""One call's way into a lock object: by re-entry, or by an acquisition under the right owner."""
+"""Gets a hold for one call: by re-entering a lease, or by acquiring under the right owner."""
 
 import math
 from collections.abc import Callable
@@ -9,6 +9,7 @@ from .._acquire.server import ServerAcquisition
 from .._acquire.waiters import Waiters
 from .._errors import Deadlock, TimedDeadlock
 from .._lease.lease import Lease
+from .._lease.watch import Watch, watch_if_observed
 from .._protocol.constants import MIN_BACKOFF
 from .._protocol.settings import Settings
 from .._transport.session import QuorumSession, ServerSession
@@ -19,11 +20,14 @@ from .scopes import Owner, scope_of
 
 
 class Entry:
-    # These serve a call for several keys.
+    # These four fields let a `MultiLock` control the acquisition of one of its keys.
     _owner: Owner | None = None
     _on_failure: Callable[[], None] | None = None
     _error: Exception | None = None
     _running: Acquisition | None = None
+
+    # This stays None for a re-entry, and if there is no listener.
+    _watch: Watch | None = None
 
     def __init__(
         self,
@@ -42,12 +46,15 @@ class Entry:
         self._deadline = session.runtime.now() + settings.wait
 
     def join(self, owner: Owner, deadline: float, on_failure: Callable[[], None]) -> None:
-        """Makes this a part of a longer call. `on_failure` runs before any wait for cleaning up."""
+        """Makes this entry one step of a `MultiLock` call, with that call's owner and deadline.
+
+        If the acquisition fails, `on_failure` runs before the entry waits for its own clean-up.
+        """
         self._owner, self._on_failure = owner, on_failure
         self._deadline = max(deadline, self._session.runtime.now())
 
     def fail(self, error: Exception) -> None:
-        """Ends the wait, from any thread."""
+        """Makes the waiting call raise `error`. Any thread may call this."""
         self._error = error
         if acquisition := self._running:
             acquisition.fail(error)
@@ -61,21 +68,28 @@ class Entry:
                 while not (hold := self._reenter(lease)):
                     await self._wait_for_slot()
                 return hold
+            self._watch = watch_if_observed(session, settings.key)
             await session.check_can_wait()
             self._refuse_reentry()
             self._holds.begin_asking(caller)
             while not (hold := await self._try_to_hold()):
                 await self._wait_for_slot()
             return hold
-        except Deadlock as error:
-            if settings.wait < math.inf:
+        except BaseException as error:
+            if self._watch:
+                # A call for several keys uses `fail` to stop this wait after losing an earlier key.
+                self._watch.fail(error, "cancelled" if error is self._error else None)
+            if isinstance(error, Deadlock) and settings.wait < math.inf:
                 raise TimedDeadlock(*error.args) from None
             raise
         finally:
             self._holds.end_asking(caller)
 
     def _reenter(self, lease: Lease) -> Hold | None:
-        """Returns None if a caller that has lost the lock is still inside this object."""
+        """Adds a hold to a lease that the caller already has.
+
+        Returns None if another caller has lost this lock object's lock and has not released it yet.
+        """
         hold = Hold(lease, Owner(lease.holder.owner), self._caller, self._is_block)
         with lease.session.runtime.mutex:
             lease.check()
@@ -97,10 +111,14 @@ class Entry:
         return Deadlock(f"{self._settings.key!r} is acquired already by this thread or task")
 
     async def _try_to_hold(self) -> Hold | None:
-        """Returns None if a caller that has lost the lock is still inside this object."""
+        """Acquires the lock and records the hold.
+
+        Returns None if another caller has lost this lock object's lock and has not released it yet.
+        """
         session, settings, runner = self._session, self._settings, self._caller.runner
         scope = scope_of(self._caller) if self._is_block and not settings.owner else None
-        # The owner of a minimum hold outlasts its block, and would seem to wait for itself.
+        # A lock with a minimum hold does not use the scope's owner. It outlasts its block, so the
+        # server would take the owner's next wait for a deadlock.
         common_owner = None
         if scope and not settings.hold_ms:
             owner = common_owner = scope.owner_for(session.encode(settings.key), settings)
@@ -115,19 +133,24 @@ class Entry:
                 raise self._error
             self._waiters.add(acquisition)
             hold = Hold(await acquisition.run(), owner, self._caller, self._is_block)
+            hold.lease.permits = settings.permits
             if not self._holds.add(hold):
                 await acquisition.abandon()
                 return None
+            if self._watch:
+                hold.lease.report_to(self._watch)
             hold.lease.keep_alive()
             if settings.reentrant:
                 reentry.remember(runner, hold.lease, settings)
             if scope:
                 hold.leave_scope = scope.enter(hold.lease, common_owner, bool(settings.mode))
+            if self._watch:
+                self._watch.announce_grant()
             return hold
         except GeneratorExit:
             raise
         except BaseException:
-            # A signal can interrupt the steps after the grant, too.
+            # A signal or a listener can raise after the grant, so undo a hold that was recorded.
             if hold:
                 self._holds.drop_block(hold)
                 self._holds.forget(hold)

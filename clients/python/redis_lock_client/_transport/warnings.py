@@ -1,4 +1,4 @@
-"""Logs from a job of its own, so that a slow handler delays no renewal."""
+"""Logs warnings from a background job, so that a slow log handler delays no renewal."""
 
 import math
 
@@ -14,7 +14,8 @@ BEHIND = (
 
 class Warnings:
     def __init__(self, runtime: Runtime) -> None:
-        # Whether the last try met a quiet time.
+        # Whether the latest final request of an acquisition was refused because of the server's
+        # quiet time.
         self.is_quiet = False
         self._runtime = runtime
         self._pending: list[tuple[str, tuple[object, ...]]] = []
@@ -23,7 +24,7 @@ class Warnings:
         self._behind_until = -math.inf
 
     def begin_outage(self, cause: Exception) -> None:
-        """Logs once for all waiters."""
+        """Logs that the server is unreachable, once per outage however many callers wait."""
         with self._runtime.mutex:
             if not self._is_outage:
                 self._is_outage = True
@@ -32,13 +33,15 @@ class Warnings:
     def end_outage(self) -> None:
         self._is_outage = False
 
-    def note_renewal(self, waited: float, ttl: float) -> None:
-        """Logs once, until renewals have been on time for a whole lease."""
-        if waited > ttl / 6:
-            now = self._runtime.now()
-            if now > self._behind_until:
-                self.add(BEHIND, waited, ttl)
-            self._behind_until = now + ttl
+    def note_late_renewal(self, waited: float, ttl: float) -> None:
+        """Logs that renewals fall behind.
+
+        The warning is repeated only after a whole ttl without a late renewal.
+        """
+        now = self._runtime.now()
+        if now > self._behind_until:
+            self.add(BEHIND, waited, ttl)
+        self._behind_until = now + ttl
 
     def add(self, message: str, *arguments: object) -> None:
         with self._runtime.mutex:
@@ -60,3 +63,27 @@ class Warnings:
             with self._runtime.allow_waiting():
                 for message, arguments in pending:
                     logger.warning(message, *arguments)
+
+
+class Backlog:
+    """Detects that the renewals of one lane wait because there are too many of them.
+
+    A silent server or a paused process stops the queue once, and afterwards it drains quickly. An
+    overloaded queue moves slowly all the time. So the longest standstill is subtracted from each
+    renewal's wait.
+    """
+
+    def __init__(self, warnings: Warnings) -> None:
+        self._warnings = warnings
+        self._last_sent = -math.inf
+        # The start and end of the longest standstill that the latest renewal waited through.
+        self._standstill = -math.inf, -math.inf
+
+    def note_renewal(self, queued: float, sent: float, ttl: float) -> None:
+        start, end = self._standstill
+        start, latest_start = max(start, queued), max(self._last_sent, queued)
+        if sent - latest_start > end - start:
+            start, end = self._standstill = latest_start, sent
+        self._last_sent = sent
+        if sent - queued - (end - start) > ttl / 6:
+            self._warnings.note_late_renewal(sent - queued, ttl)

@@ -1,4 +1,4 @@
-"""A task for each lock, which works under it until it is told to release it."""
+"""The asyncio driver. Each lock gets a task, which holds it until a request releases it."""
 
 import asyncio
 import contextlib
@@ -24,6 +24,7 @@ from .common import (
     result_of_work,
     settings_of,
 )
+from .listeners import Listeners
 
 
 @dataclass
@@ -55,7 +56,9 @@ class Work:
         return outcome.result()
 
     def unless_lost(self):
-        """The lock, unless a loss has ended its block: no work could use it after that."""
+        """Returns the lock, or raises `LockLost` if a loss has ended its block, as real work would
+        find.
+        """
         if self.was_told.is_set():
             raise LockLost("the block has ended")
         return self.lock
@@ -73,7 +76,9 @@ async def trying(lock):
 
 @contextlib.asynccontextmanager
 async def holding(lock):
-    """Unlike `async with lock`, a loss does not end it, so scenarios can see the other keys."""
+    """Holds a lock without cancelling the task on a loss, so that scenarios can check the other
+    keys.
+    """
     await lock.acquire()
     yield lock
     if not await lock.release():
@@ -87,6 +92,8 @@ class Tasks:
         self.batches = {}
         self.inspections = {}
         self.reentries = set()
+        self.listeners = Listeners(self.start_own_lock)
+        self.own_lock = None
 
     async def main(self, first):
         await self.serve(first)
@@ -123,6 +130,18 @@ class Tasks:
         return control(self.client, request)
 
     revoke = set_reachable = held_keys = occupy
+
+    async def observe(self, request):
+        return self.listeners.serve(request)
+
+    events = unobserve = observe
+
+    def start_own_lock(self):
+        async def lock_and_release():
+            async with AsyncLock(self.client, "listener"):
+                pass
+
+        self.own_lock = asyncio.create_task(lock_and_release())
 
     async def acquire(self, request):
         kind, key = (AsyncMultiLock, "keys") if "keys" in request else (AsyncLock, "key")

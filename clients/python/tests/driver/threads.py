@@ -1,4 +1,8 @@
-"""Acquires on the main thread, which signals interrupt, and on others while it is busy."""
+"""The driver for threads.
+
+It acquires on the main thread, so that a signal can cancel the wait. While the main thread is busy,
+it uses other threads.
+"""
 
 import contextlib
 import json
@@ -25,6 +29,7 @@ from .common import (
     result_of_work,
     settings_of,
 )
+from .listeners import Listeners
 
 
 class Cancelled(BaseException):
@@ -36,12 +41,14 @@ class Threads:
         self.clients, self.client = [], None
         self.locks = {}
         self.inspections = {}
-        # The thread of each re-entrant lock.
+        # Maps each re-entrant lock to the single-thread executor on which it is acquired and
+        # re-entered.
         self.homes = {}
         self.for_main = queue.SimpleQueue()
         self.main_is_busy = False
         self.interruptible = None
         self.cancelled = set()
+        self.listeners = Listeners(self.take_own_lock)
         signal.signal(signal.SIGUSR1, self.interrupt)
 
     def main(self, first):
@@ -105,6 +112,15 @@ class Threads:
         return control(self.client, request)
 
     revoke = set_reachable = held_keys = occupy
+
+    def observe(self, request):
+        return self.listeners.serve(request)
+
+    events = unobserve = observe
+
+    def take_own_lock(self):
+        with Lock(self.client, "listener"):
+            pass
 
     def acquire(self, request):
         kind, key = (MultiLock, "keys") if "keys" in request else (Lock, "key")
