@@ -13,6 +13,7 @@ import {
   inspect,
   type Lock,
   LockError,
+  type LockEvent,
   type LockInfo,
   type MultiLock,
   Quorum,
@@ -24,6 +25,7 @@ import {
 import { MemoryServer } from "redis-lock-client/testing";
 import { type Application, type Connect, connect, load } from "./application.js";
 import { type Churn, churn } from "./churn.js";
+import { type Behaviour, type Observer, observe } from "./listeners.js";
 import { assertTraced, startTracing } from "./tracing.js";
 
 /** The fields of all requests. Each operation reads its own. */
@@ -45,6 +47,7 @@ interface Request extends Omit<Connect, "kind">, Churn {
   block: number;
   workers: number;
   rounds: number;
+  does: Churn["does"] & Behaviour;
   count: number;
   channel: string;
   setting: string;
@@ -60,6 +63,7 @@ interface Request extends Omit<Connect, "kind">, Churn {
   work: number;
   fail: boolean;
   reachable: boolean;
+  listener: number;
 }
 
 const OK = { ok: true };
@@ -74,6 +78,7 @@ const waits = new Map<number, AbortController>();
 const locks = new Map<number, Lock | MultiLock>();
 /** The signal of these says nothing: it tells only of a loss before the release or export. */
 const ended = new WeakSet<Lock | MultiLock>();
+const observers = new Map<number, Observer>();
 const batches = new Map<number, Lock[]>();
 
 const operations = {
@@ -274,6 +279,21 @@ const operations = {
     return { keys: memoryServer().heldKeys() };
   },
 
+  async observe({ id, does }: Request) {
+    const takeLock = () => withLock(client, "listener", () => {});
+    observers.set(id, observe(does, takeLock));
+    return OK;
+  },
+
+  async events({ listener }: Request) {
+    return { events: observers.get(listener)?.events.map(describe) };
+  },
+
+  async unobserve({ listener }: Request) {
+    observers.get(listener)?.remove();
+    return OK;
+  },
+
   async close() {
     await close(client);
     return OK;
@@ -309,6 +329,12 @@ function memoryServer(): MemoryServer {
 
 function textOf(error: unknown): string {
   return error instanceof Error && error.cause ? `${error}: ${textOf(error.cause)}` : `${error}`;
+}
+
+function describe(event: LockEvent): object {
+  const { type, key, duration, token = null, outcome } = event;
+  const cause = event.type === "hold" ? event.cause : event.error && textOf(event.error);
+  return { event: type, key, ms: duration, token, outcome, cause: cause ?? null };
 }
 
 function failure(error: unknown): object {

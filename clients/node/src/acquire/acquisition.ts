@@ -20,6 +20,7 @@ const FAILURES_OF_AN_OUTAGE = 2;
 
 /** One call's wait for a lock. It yields a lease, or leaves nothing behind on the server. */
 export abstract class Acquisition<S extends Session> {
+  readonly startedAt: number;
   protected readonly wasClientOpen: boolean;
   protected readonly clock: Clock;
   /** When the wait is over. */
@@ -43,6 +44,7 @@ export abstract class Acquisition<S extends Session> {
     const { wait, ttl, followsLimit, holdAtLeast, failoverTimeout = GRACE } = settings;
     this.clock = session.clock;
     const now = this.clock.now();
+    this.startedAt = now;
     this.deadline = now + wait;
     this.end = this.deadline + failoverTimeout;
     const ttlLimit = session.ttlLimit(now);

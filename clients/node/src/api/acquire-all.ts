@@ -2,7 +2,7 @@ import type { Client } from "../adapters/clients.js";
 import { LockError } from "../protocol/errors.js";
 import type { QuorumSession } from "../transport/quorum-session.js";
 import type { ServerSession } from "../transport/server-session.js";
-import { nullIfBusy } from "./acquire.js";
+import { nullIfBusy, throwIfCancelled } from "./acquire.js";
 import { HeldMultiLock } from "./held-multi-lock.js";
 import { keysOf } from "./keys.js";
 import type { MultiLock } from "./lock.js";
@@ -10,7 +10,7 @@ import { MultiAcquisition } from "./multi-acquisition.js";
 import { type AcquireAllOptions, multiSettingsOf } from "./options.js";
 import type { Quorum } from "./quorum.js";
 import { sessionOf } from "./sessions.js";
-import { onAbort, throwIfAborted } from "./signals.js";
+import { onAbort } from "./signals.js";
 import { runUnder } from "./work.js";
 
 /**
@@ -64,8 +64,8 @@ export async function acquireAllIn(
   const { signal } = options;
   const deadline = session.clock.now() + settings.wait;
   for (;;) {
-    throwIfAborted(signal);
-    const acquisition = new MultiAcquisition(session, settings, deadline);
+    throwIfCancelled(ordered[0] as string, signal);
+    const acquisition = new MultiAcquisition(session, settings, deadline, signal);
     const stopListening = signal && onAbort(signal, () => acquisition.cancel(signal.reason));
     try {
       return new HeldMultiLock(await acquisition.run(ordered), settings.failoverTimeout);

@@ -2,6 +2,7 @@ import { QuorumAcquisition } from "../acquire/quorum-acquisition.js";
 import { ServerAcquisition } from "../acquire/server-acquisition.js";
 import type { Settings } from "../acquire/settings.js";
 import type { Client } from "../adapters/clients.js";
+import { reportFailure } from "../lease/events.js";
 import { resumeLease } from "../lease/handle.js";
 import { isBusy } from "../protocol/errors.js";
 import type { QuorumSession } from "../transport/quorum-session.js";
@@ -11,7 +12,7 @@ import type { Lock } from "./lock.js";
 import { type AcquireOptions, settingsOf } from "./options.js";
 import type { Quorum } from "./quorum.js";
 import { sessionOf } from "./sessions.js";
-import { onAbort, throwIfAborted } from "./signals.js";
+import { onAbort } from "./signals.js";
 import { runUnder } from "./work.js";
 
 /**
@@ -60,9 +61,7 @@ export function withLock<T>(
 
 /** Takes over an exported lock, or rejects with the code `lost`. Resume a handle only once. */
 export async function resume(client: Client | Quorum, handle: string): Promise<Lock> {
-  const lease = await resumeLease(sessionOf(client), handle);
-  lease.schedule();
-  return new HeldLock(lease);
+  return new HeldLock(await resumeLease(sessionOf(client), handle));
 }
 
 function acquireWith(
@@ -74,7 +73,7 @@ function acquireWith(
   try {
     const settings = settingsOf(key, options, defaultWait);
     const { signal } = options;
-    throwIfAborted(signal);
+    throwIfCancelled(key, signal);
     return acquireIn(sessionOf(client), settings, signal);
   } catch (error) {
     // An async function would cost every lock three more promises.
@@ -91,11 +90,21 @@ export async function acquireIn(
   const stopListening = signal && onAbort(signal, () => acquisition.cancel(signal.reason));
   try {
     const lease = await acquisition.run();
-    lease.schedule();
+    lease.start(acquisition.startedAt);
     return new HeldLock(lease, settings.failoverTimeout);
+  } catch (error) {
+    reportFailure(settings.key, session.clock.now() - acquisition.startedAt, error, signal);
+    throw error;
   } finally {
     if (stopListening) stopListening();
   }
+}
+
+/** Ends an acquisition before its first request, if the caller's signal has already aborted. */
+export function throwIfCancelled(key: string, signal: AbortSignal | undefined): void {
+  if (!signal?.aborted) return;
+  reportFailure(key, 0, signal.reason, signal);
+  throw signal.reason;
 }
 
 export function acquisitionOf(

@@ -1,5 +1,6 @@
 import { type Acquisition, busyError } from "../acquire/acquisition.js";
 import type { Settings } from "../acquire/settings.js";
+import { reportFailure } from "../lease/events.js";
 import type { Lease } from "../lease/lease.js";
 import { isBusy } from "../protocol/errors.js";
 import { CANCELLATION_GRACE, GRACE } from "../protocol/protocol.js";
@@ -22,11 +23,13 @@ export class MultiAcquisition {
     private readonly session: ServerSession | QuorumSession,
     private readonly settings: Settings,
     private readonly deadline: number,
+    private readonly signal: AbortSignal | undefined,
   ) {}
 
   /** Rejects with the code `lost` as soon as an earlier key is lost. */
   async run(keys: readonly string[]): Promise<Lease[]> {
-    this.session.addWaiter(this);
+    // If the session is closed, let the first key's acquisition fail, so that listeners hear of it.
+    if (!this.session.isClosed) this.session.addWaiter(this);
     try {
       for (const key of keys) await this.#acquire(key);
       for (const lease of [...this.#leases]) lease.check();
@@ -67,13 +70,16 @@ export class MultiAcquisition {
     const { session, settings } = this;
     const wait = Math.max(Math.ceil(this.deadline - session.clock.now()), 0);
     this.#current = acquisitionOf(session, { ...settings, key, wait });
+    const { startedAt } = this.#current;
     try {
       const lease = await this.#current.run();
       lease.listeners = new Set([() => this.#onLoss(lease.loss)]);
-      lease.schedule();
+      lease.start(startedAt);
       this.#leases.push(lease);
-    } catch (error) {
-      throw isBusy(error) ? busyError(key, settings.wait) : error;
+    } catch (cause) {
+      const error = isBusy(cause) ? busyError(key, settings.wait) : cause;
+      reportFailure(key, session.clock.now() - startedAt, error, this.signal);
+      throw error;
     }
   }
 

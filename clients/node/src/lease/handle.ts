@@ -2,8 +2,10 @@
 
 import { isUtf8 } from "node:buffer";
 import { LockError } from "../protocol/errors.js";
+import type { Holder } from "../protocol/protocol.js";
 import { call } from "../transport/call.js";
 import type { Session } from "../transport/session.js";
+import { reportFailure } from "./events.js";
 import { Lease } from "./lease.js";
 import { GONE } from "./release.js";
 import { Term } from "./term.js";
@@ -34,6 +36,25 @@ export async function resumeLease(session: Session, handle: string): Promise<Lea
     throw new TypeError(`handle needs ${where === "q" ? "a Quorum" : "a client, not a Quorum"}`);
   }
 
+  const askedAt = session.clock.now();
+  try {
+    const lease = await takeOver(session, holder, token, { isFixed: kind === "f", hold, cap });
+    lease.start(askedAt);
+    return lease;
+  } catch (error) {
+    reportFailure(holder.name, session.clock.now() - askedAt, error);
+    throw error;
+  }
+}
+
+/** Renews the lease that a handle describes, or rejects with the code `lost`. */
+async function takeOver(
+  session: Session,
+  holder: Holder,
+  token: number,
+  { isFixed, hold, cap }: { isFixed: boolean; hold: number; cap: number },
+): Promise<Lease> {
+  const { ttl } = holder;
   const reply = await call(session, holder.renew(token, ttl));
   const granted = holder.renewedFor(reply, ttl);
   if (granted === 0) {
@@ -42,7 +63,7 @@ export async function resumeLease(session: Session, handle: string): Promise<Lea
       `lock ${JSON.stringify(holder.key)} was lost before it was resumed: ${GONE}`,
     );
   }
-  const term = new Term(ttl, kind === "f", session.clock.now() + hold);
+  const term = new Term(ttl, isFixed, session.clock.now() + hold);
   if (cap > 0) term.noteUnanswered(cap);
   if (reply.attempts > 1 && !holder.isQuorum) term.noteUnanswered(ttl);
   term.start(reply.sent, granted);

@@ -2,7 +2,8 @@ import { LockError, messageOf, TimeoutError, warn, withTtl } from "../protocol/e
 import { codeOf, type Holder, MAX_BACKOFF, MIN_BACKOFF, type Reply } from "../protocol/protocol.js";
 import { Request } from "../transport/request.js";
 import type { Session } from "../transport/session.js";
-import { GONE, release } from "./release.js";
+import { acquisitions, Hold, type HoldEvent, holds, reportGrant } from "./events.js";
+import { GONE, type Loss, release } from "./release.js";
 import type { Term } from "./term.js";
 
 const AT_LIMIT = "its maximum hold set by holdAtMost is over";
@@ -24,6 +25,8 @@ export class Lease {
   #extensions = 0;
   #failures = 0;
   #cause: unknown;
+  /** Reports the end of the hold. Undefined after that, or if nobody listened at the grant. */
+  #hold: Hold | undefined;
 
   constructor(
     readonly session: Session,
@@ -48,6 +51,14 @@ export class Lease {
 
   notHeldError(): LockError {
     return this.loss ?? new LockError("lost", `${this.#name} is no longer held`);
+  }
+
+  /** Starts the renewals, and then reports the grant. `askedAt` is when the acquisition began. */
+  start(askedAt: number): void {
+    const { holder, session, token } = this;
+    if (holds.hasSubscribers) this.#hold = new Hold(holder.name, token, session.clock.now());
+    this.schedule();
+    if (acquisitions.hasSubscribers) reportGrant(holder.name, session.clock.now() - askedAt, token);
   }
 
   /** Plans the next renewal, or the notice of the lease's end. */
@@ -88,6 +99,7 @@ export class Lease {
       else await this.#renewAsCaller(undefined);
       return this.#state === "exported";
     });
+    this.#report("exported");
   }
 
   /** Ends one hold. Resolves to whether the lock was held to the end, or rejects after `timeout`. */
@@ -106,20 +118,31 @@ export class Lease {
     if (this.#renewal && !holder.isQuorum && term.holdLeft(this.session.clock.now()) > 0) {
       await this.session.clock.before(until, this.#renewal.reply);
     }
-    const loss = await release(session, holder, token, term, until);
-    if (loss && loss.reason !== GONE && until < term.end) {
-      throw loss.cause ?? new TimeoutError(`timeout releasing ${this.#name}`);
+    let loss: Loss | undefined;
+    try {
+      loss = await release(session, holder, token, term, until);
+      if (loss && loss.reason !== GONE && until < term.end) {
+        throw loss.cause ?? new TimeoutError(`timeout releasing ${this.#name}`);
+      }
+    } catch (error) {
+      this.#report("abandoned", messageOf(error));
+      throw error;
     }
-    if (!loss) return true;
+    if (!loss) {
+      this.#report("released");
+      return true;
+    }
     const now = session.clock.now();
     const hasExpired = loss.reason !== GONE || now >= term.end;
-    this.#noteLoss(hasExpired && term.endsAtLimit(now) ? AT_LIMIT : loss.reason, loss.cause);
+    const reason = hasExpired && term.endsAtLimit(now) ? AT_LIMIT : loss.reason;
+    this.#report("lost", this.#noteLoss(reason, loss.cause));
     return false;
   }
 
   /** Releases a lease that no work has used. Also waits for the reply if it is lost. */
   giveUp(): Promise<unknown> {
-    if (this.check()) return this.release();
+    // A timer or another request's abort may have led here, so restore the acquiring call's context.
+    if (this.check()) return this.#hold?.runInAsyncScope(() => this.release()) ?? this.release();
     const { session, holder, token, term } = this;
     return release(session, holder, token, term, session.clock.now() + term.ttl);
   }
@@ -127,7 +150,9 @@ export class Lease {
   lose(reason = GONE, cause?: unknown): void {
     if (this.#state !== "held") return;
     this.#stop("lost");
-    this.#noteLoss(reason, cause);
+    const text = this.#noteLoss(reason, cause);
+    this.#hold?.endLater(this.session.clock.now(), "lost", text);
+    this.#hold = undefined;
     for (const listener of this.listeners ?? []) listener();
   }
 
@@ -234,10 +259,18 @@ export class Lease {
     else this.lose("its fixed lease ended");
   }
 
-  #noteLoss(reason: string, cause?: unknown): void {
-    const text = `${this.#name} was lost: ${cause ? `${reason}: ${messageOf(cause)}` : reason}`;
-    const message = reason === GONE || reason === AT_LIMIT ? text : withTtl(text, this.term.ttl);
-    this.loss = new LockError("lost", message, { cause });
-    warn(message);
+  /** Stores and logs the loss. Returns the part of the message that says why the lock was lost. */
+  #noteLoss(reason: string, cause?: unknown): string {
+    const text = cause ? `${reason}: ${messageOf(cause)}` : reason;
+    const why = reason === GONE || reason === AT_LIMIT ? text : withTtl(text, this.term.ttl);
+    this.loss = new LockError("lost", `${this.#name} was lost: ${why}`, { cause });
+    warn(this.loss.message);
+    return why;
+  }
+
+  /** Reports the end of the hold to the listeners, on the caller that released or exported it. */
+  #report(outcome: HoldEvent["outcome"], cause?: string): void {
+    this.#hold?.end(this.session.clock.now(), outcome, cause);
+    this.#hold = undefined;
   }
 }

@@ -5,7 +5,7 @@ import type { Term } from "./term.js";
 
 export const GONE = "the server no longer has it";
 
-interface Loss {
+export interface Loss {
   readonly reason: string;
   readonly cause?: unknown;
 }

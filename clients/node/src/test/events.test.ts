@@ -1,0 +1,265 @@
+// The rules for listeners that the shared scenarios cannot check through the driver.
+
+import assert from "node:assert/strict";
+import { AsyncLocalStorage, createHook } from "node:async_hooks";
+import { channel } from "node:diagnostics_channel";
+import { readFile, writeFile } from "node:fs/promises";
+import { createRequire } from "node:module";
+import { type TestContext, test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { context, metrics, trace } from "@opentelemetry/api";
+import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
+import {
+  AggregationTemporality,
+  type Histogram,
+  InMemoryMetricExporter,
+  MeterProvider,
+  PeriodicExportingMetricReader,
+} from "@opentelemetry/sdk-metrics";
+import {
+  BasicTracerProvider,
+  InMemorySpanExporter,
+  SimpleSpanProcessor,
+} from "@opentelemetry/sdk-trace-base";
+import { Redis } from "ioredis";
+import {
+  acquire,
+  acquireAll,
+  addListener,
+  close,
+  inspect,
+  type LockEvent,
+  withLock,
+} from "../index.js";
+import { MemoryServer } from "../testing/memory-server.js";
+import { Server } from "./server.js";
+import { until } from "./until.js";
+
+// Many tests lose locks on purpose, and Node.js would print a warning for each.
+process.removeAllListeners("warning");
+
+const request = new AsyncLocalStorage<string>();
+
+/** Records each event as "key outcome", followed by the request in whose context it ran. */
+function record(t: TestContext): string[] {
+  const events: string[] = [];
+  const describe = ({ key, outcome }: LockEvent) => [key, outcome, request.getStore() ?? ""];
+  t.after(addListener((event) => events.push(describe(event).join(" ").trim())));
+  return events;
+}
+
+function warnings(t: TestContext, prefix: string): string[] {
+  const messages: string[] = [];
+  const note = ({ message }: Error) => message.startsWith(prefix) && messages.push(message);
+  process.on("warning", note);
+  t.after(() => process.off("warning", note));
+  return messages;
+}
+
+async function connect(t: TestContext): Promise<Redis> {
+  const server = await Server.start();
+  const redis = new Redis(server.port, "127.0.0.1");
+  t.after(() => {
+    redis.disconnect();
+    return server.stop();
+  });
+  return redis;
+}
+
+test("a lock allocates no observer while nobody listens", async () => {
+  const types = new Set<string>();
+  const hook = createHook({ init: (_, type) => types.add(type) }).enable();
+  const server = new MemoryServer();
+  await withLock(server, "k", () => {});
+  assert(!types.has("RedisLockHold"));
+  const remove = addListener(() => {});
+  await withLock(server, "k", () => {});
+  assert(types.has("RedisLockHold"));
+  hook.disable();
+  remove();
+  await nextTurn();
+  assert(!channel("redis-lock-client:hold").hasSubscribers);
+  assert(!channel("redis-lock-client:acquisition").hasSubscribers);
+});
+
+test("a listener that throws or rejects is logged, and the others still run", async (t) => {
+  const logged = warnings(t, "a lock listener failed: ");
+  t.after(addListener(() => assert.fail("thrown")));
+  t.after(addListener(() => Promise.reject(new Error("rejected"))));
+  t.after(addListener(() => Promise.reject(Object.create(null))));
+  const events = record(t);
+  assert.equal(await withLock(new MemoryServer(), "k", () => 42), 42);
+  await nextTurn();
+  assert.deepEqual(events, ["k granted", "k released"]);
+  for (const text of ["thrown", "rejected", "null prototype"]) {
+    assert.equal(logged.filter((message) => message.includes(text)).length, 2, text);
+  }
+  assert.throws(() => addListener("log" as never), /^TypeError: listener/);
+});
+
+test("a listener that removes itself does not hide the event from the next one", async (t) => {
+  const once = t.mock.fn(() => remove());
+  const remove: () => void = addListener(once);
+  const events = record(t);
+  await withLock(new MemoryServer(), "k", () => {});
+  assert.deepEqual(events, ["k granted", "k released"]);
+  assert.equal(once.mock.callCount(), 1);
+});
+
+test("both builds share listeners, which get the same events as the channels", async (t) => {
+  const required = createRequire(import.meta.url)("redis-lock-client");
+  const heard: unknown[][] = [[], [], []];
+  t.after(addListener((event) => heard[0]?.push(event)));
+  t.after(required.addListener((event: LockEvent) => heard[1]?.push(event)));
+  for (const type of ["acquisition", "hold"]) {
+    const subscriber = (event: unknown) => heard[2]?.push(event);
+    channel(`redis-lock-client:${type}`).subscribe(subscriber);
+    t.after(() => channel(`redis-lock-client:${type}`).unsubscribe(subscriber));
+  }
+  for (const run of [withLock, required.withLock]) await run(new MemoryServer(), "k", () => {});
+  assert.equal(heard[0]?.length, 4);
+  assert.deepEqual(heard, [heard[0], heard[0], heard[0]]);
+});
+
+test("calls that fail before their first request are reported", async (t) => {
+  const events = record(t);
+  const server = new MemoryServer();
+  const signal = AbortSignal.abort();
+  await assert.rejects(acquire(server, "k", { signal }));
+  await assert.rejects(acquireAll(server, ["b", "a"], { signal }));
+  await close(server);
+  await assert.rejects(acquire(server, "k"), { code: "closed" });
+  await assert.rejects(acquireAll(server, ["b", "a"]), { code: "closed" });
+  assert.deepEqual(events, ["k cancelled", "a cancelled", "k error", "a error"]);
+});
+
+test("a grant that its caller never got has no hold", async (t) => {
+  const events = record(t);
+  const server = new MemoryServer();
+  const cancellation = new AbortController();
+  const pending = acquire(server, "k", { signal: cancellation.signal });
+  assert.deepEqual(server.heldKeys(), ["k"]);
+  cancellation.abort();
+  await assert.rejects(pending);
+  await nextTurn();
+  assert.deepEqual([events, server.heldKeys()], [["k cancelled"], []]);
+});
+
+test("a listener that cancels the call strands no grant", async (t) => {
+  const server = new MemoryServer();
+  const cancellation = new AbortController();
+  t.after(addListener(() => cancellation.abort()));
+  const events = record(t);
+  await assert.rejects(acquireAll(server, ["a", "b"], { signal: cancellation.signal }));
+  assert.deepEqual([events, server.heldKeys()], [["a granted", "a released"], []]);
+});
+
+test("a release reports a loss that it finds, and its own failure", async (t) => {
+  const redis = await connect(t);
+  const ends: unknown[] = [];
+  t.after(addListener((event) => event.type === "hold" && ends.push([event.outcome, event.cause])));
+  const [deleted, refused] = [await acquire(redis, "deleted"), await acquire(redis, "refused")];
+  await redis.del("deleted");
+  assert.equal(await deleted.release(), false);
+  await redis.acl("SETUSER", "default", "-lock.release");
+  const error = await refused.release().then(String, ({ message }) => message);
+  assert.match(error, /NOPERM/);
+  assert.deepEqual(ends, [
+    ["lost", "the server no longer has it"],
+    ["abandoned", error],
+  ]);
+});
+
+test("a loss is reported after its notice, in a later turn, and in its holder's context", async (t) => {
+  const redis = await connect(t);
+  const events = record(t);
+  const take = (key: string) => request.run(key, () => acquire(redis, key, { ttl: 3000 }));
+  const locks = await Promise.all(["first", "second"].map(take));
+  events.length = 0;
+  await redis.del("second");
+  const heardInTurn = await new Promise((resolve) => {
+    // A tick that a promise queues runs after all other promises of the same turn.
+    locks[1]?.signal.addEventListener("abort", () => {
+      void Promise.resolve().then(() => process.nextTick(() => resolve([...events])));
+    });
+  });
+  assert.deepEqual(heardInTurn, []);
+  await until("the loss is reported", async () => events.length > 0);
+  await request.run("other", () => Promise.all(locks.map((lock) => lock.release())));
+  assert.deepEqual(events, ["second lost second", "first released other"]);
+});
+
+test("keys that a cancelled call gives up are reported in that call's context", async (t) => {
+  const server = new MemoryServer();
+  const events = record(t);
+  const cancellation = new AbortController();
+  server.occupy("b");
+  const { signal } = cancellation;
+  const pending = request.run("caller", () => acquireAll(server, ["a", "b"], { signal }));
+  await until("the call waits", async () => (await inspect(server, "b")).waiters === 1);
+  request.run("other", () => cancellation.abort());
+  await assert.rejects(pending);
+  assert.deepEqual(events.sort(), ["a granted caller", "a released caller", "b cancelled caller"]);
+});
+
+test("at most 1,024 events wait, one runs per turn, and drops are logged once", async (t) => {
+  const logged = warnings(t, "lock events were dropped: ");
+  const events = record(t);
+  const server = new MemoryServer();
+  for (const round of [1, 2]) {
+    for (let n = 0; n < 1100; n++) await acquire(server, "k", { shared: true });
+    events.length = 0;
+    server.revoke("k");
+    await nextTurn();
+    assert.equal(events.length, 1);
+    for (let turn = 0; turn < 1100; turn++) await nextTurn();
+    assert.deepEqual([events.length, logged.length], [1024, round]);
+  }
+});
+
+test("the README's listener counts each lock, and puts each wait into its request's trace", async (t) => {
+  const spans = new InMemorySpanExporter();
+  const exporter = new InMemoryMetricExporter(AggregationTemporality.CUMULATIVE);
+  const meters = new MeterProvider({ readers: [new PeriodicExportingMetricReader({ exporter })] });
+  const spanProcessors = [new SimpleSpanProcessor(spans)];
+  context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
+  trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors }));
+  metrics.setGlobalMeterProvider(meters);
+  t.after(() => meters.shutdown());
+
+  const readme = await readFile(new URL("../../README.md", import.meta.url), "utf8");
+  const [, example = ""] = /## See your locks.*?```ts\n(.*?)```/s.exec(readme) ?? [];
+  const file = new URL("readme-listener.js", import.meta.url);
+  await writeFile(file, example);
+  await import(file.href);
+
+  // The first request finds the lock free, and holds it until the other two have queued.
+  const redis = await connect(t);
+  const othersWait = async () => (await inspect(redis, "k")).waiters === 2;
+  let entered = 0;
+  const serve = (name: string) =>
+    trace.getTracer("test").startActiveSpan(name, async (span) => {
+      await withLock(redis, "k", async () => {
+        if (++entered === 1) await until("the others wait", othersWait);
+      });
+      span.end();
+    });
+  await Promise.all(["a", "b", "c"].map(serve));
+
+  const finished = spans.getFinishedSpans();
+  const nameOf = (id?: string) => finished.find((span) => span.spanContext().spanId === id)?.name;
+  const paths = finished.map((span) => `${nameOf(span.parentSpanContext?.spanId)}/${span.name}`);
+  assert.deepEqual(
+    paths.filter((path) => path.includes("/lock ")).sort(),
+    ["a", "b", "c"].flatMap((name) => [`${name}/lock acquisition`, `${name}/lock hold`]),
+  );
+  await meters.forceFlush();
+  const points = exporter.getMetrics()[0]?.scopeMetrics[0]?.metrics[0]?.dataPoints ?? [];
+  assert.deepEqual(
+    points.map(({ attributes, value }) => [attributes.outcome, (value as Histogram).count]),
+    [
+      ["granted", 3],
+      ["released", 3],
+    ],
+  );
+});
