@@ -13,7 +13,7 @@ interface Sessions {
 
 // Shared by the ESM and the CommonJS build, so that `close` of one reaches the waiters of the other.
 // The number has to change with the interface of `Session`.
-const SESSIONS = Symbol.for("redis-lock-client.sessions.6");
+const SESSIONS = Symbol.for("redis-lock-client.sessions.7");
 const shared = globalThis as { [SESSIONS]?: Sessions };
 shared[SESSIONS] ??= { servers: new WeakMap(), quorums: new WeakMap() };
 const { servers, quorums } = shared[SESSIONS];

@@ -1,5 +1,4 @@
 import type { Adapter } from "../adapters/adapter.js";
-import { warn } from "../protocol/errors.js";
 import {
   ATTEMPT_TIMEOUT,
   backoff,
@@ -12,6 +11,7 @@ import { AbandonedAttempts } from "./abandoned.js";
 import type { Clock } from "./clock.js";
 import { Coordinator } from "./coordinator.js";
 import type { LocalQueue } from "./local-queue.js";
+import { RenewalQueue } from "./renewal-queue.js";
 import { Queue, type Request } from "./request.js";
 import { Session } from "./session.js";
 import { StrandedVotes } from "./stranded.js";
@@ -22,11 +22,6 @@ const CONNECTIONS = 64;
 const RESERVED = 16;
 const MIN_TIMEOUT = 100;
 
-interface Queued {
-  readonly request: Request;
-  readonly since: number;
-}
-
 /** Gets each request to a coordinator, and moves to the next when one fails. */
 export class QuorumSession extends Session {
   readonly coordinators: readonly Coordinator[];
@@ -34,11 +29,13 @@ export class QuorumSession extends Session {
   readonly abandoned = new AbandonedAttempts(this);
   readonly stranded = new StrandedVotes(this);
   protected readonly pools: readonly Coordinator[];
-  readonly #renewals = new Queue<Queued>();
-  readonly #releases = new Queue<Queued>();
-  readonly #acquisitions = new Queue<Queued>();
+  readonly #renewals = new RenewalQueue(
+    this.clock,
+    `one of ${CONNECTIONS} connections to the coordinator`,
+  );
+  readonly #releases = new Queue<Request>();
+  readonly #acquisitions = new Queue<Request>();
   #current = 0;
-  #isBehind = false;
 
   constructor(adapters: readonly Adapter[], clock: Clock) {
     super(clock);
@@ -72,10 +69,9 @@ export class QuorumSession extends Session {
   }
 
   send(request: Request): Promise<Reply | undefined> {
-    const queued = { request, since: this.clock.now() };
-    if (request.priority === "renewal") this.#renewals.push(queued);
-    else if (request.priority === "acquire") this.#acquisitions.push(queued);
-    else this.#releases.push(queued);
+    if (request.priority === "renewal") this.#renewals.push(request);
+    else if (request.priority === "acquire") this.#acquisitions.push(request);
+    else this.#releases.push(request);
     this.#drain();
     return request.reply;
   }
@@ -104,20 +100,8 @@ export class QuorumSession extends Session {
         this.#releases.shift() ??
         (mayAcquire ? this.#acquisitions.shift() : undefined);
       if (!next) return;
-      const now = this.clock.now();
-      if (next.request.lease) this.#noteWait(now - next.since, next.request.lease);
-      if (next.request.isWanted(now)) void this.#attempt(next.request, this.current);
+      if (next.isWanted(this.clock.now())) void this.#attempt(next, this.current);
     }
-  }
-
-  #noteWait(waited: number, ttl: number): void {
-    if (waited < 1) this.#isBehind = false;
-    if (waited <= ttl / 6 || this.#isBehind) return;
-    this.#isBehind = true;
-    warn(
-      `renewals are falling behind, locks may be lost: one waited ${Math.round(waited)} ms for one ` +
-        `of ${CONNECTIONS} connections to the coordinator. Hold fewer locks, or raise their ttl`,
-    );
   }
 
   async #attempt(request: Request, coordinator: Coordinator): Promise<void> {
@@ -145,7 +129,8 @@ export class QuorumSession extends Session {
     coordinator.inFlight++;
     const { command, priority, isExpendable } = request;
     const reply = coordinator.send(command, priority === "withdrawal", isExpendable);
-    const free = () => {
+    const free = ({ error }: Reply) => {
+      if (!error) this.#renewals.noteReply();
       coordinator.inFlight--;
       this.#drain();
     };

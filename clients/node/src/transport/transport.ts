@@ -1,6 +1,7 @@
 import type { Adapter } from "../adapters/adapter.js";
 import { backoff, IN_FLIGHT, isTransient, type Reply } from "../protocol/protocol.js";
 import type { Clock } from "./clock.js";
+import { RenewalQueue } from "./renewal-queue.js";
 import { type Priority, Queue, type Request } from "./request.js";
 import type { Router } from "./router.js";
 
@@ -12,9 +13,10 @@ const GATHER_FROM = 2;
 
 /** The renewals for a server, or its other requests. */
 class Lane {
-  readonly urgent = new Queue<Request>();
   readonly ordinary = new Queue<Request>();
   inFlight = 0;
+
+  constructor(readonly urgent: Queue<Request> | RenewalQueue) {}
 }
 
 /** Bounds, orders and retries the requests of all locks. */
@@ -41,7 +43,8 @@ export class Transport {
     const server = this.adapter.serverOf(command[1]);
     let lane = lanes.get(server);
     if (!lane) {
-      lane = new Lane();
+      const bound = `one of ${IN_FLIGHT} places for requests to the server`;
+      lane = new Lane(priority === "renewal" ? new RenewalQueue(this.clock, bound) : new Queue());
       lanes.set(server, lane);
     }
     return lane;
@@ -66,6 +69,7 @@ export class Transport {
     const finish = (value: unknown) => request.finish({ sent, value });
     const onReply = (value: unknown) => {
       finish(value);
+      if (lane.urgent instanceof RenewalQueue) lane.urgent.noteReply();
       this.#makeRoom(lane);
     };
     const onFailure = (error: unknown) => {
