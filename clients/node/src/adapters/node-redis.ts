@@ -10,6 +10,7 @@ import {
   type NodeRedisInternals,
   type NodeRedisSentinelInternals,
 } from "./internals.js";
+import { isMultiDatabase, MultiDatabase } from "./multi-database.js";
 
 // What the real clients have beyond the types that the package accepts.
 
@@ -48,12 +49,14 @@ export function nodeRedisAdapter(client: object, events: ClientEvents): Adapter 
 class SingleAdapter<C extends Single> implements Adapter {
   // node-redis hides which database select() chose, so a duplicate could lock in another one.
   readonly bypass: Adapter["bypass"] = "never";
+  readonly #multiDatabase: MultiDatabase<Single> | undefined;
   #lastError: unknown;
 
   constructor(
     protected readonly client: C,
     events: ClientEvents,
   ) {
+    if (isMultiDatabase(client)) this.#multiDatabase = new MultiDatabase(client);
     client.on(errorMonitor, (error) => {
       this.#lastError = error;
     });
@@ -66,6 +69,7 @@ class SingleAdapter<C extends Single> implements Adapter {
   }
 
   checkInternals(): void {
+    this.#multiDatabase?.check();
     checkNodeRedis(this.client);
   }
 
@@ -101,7 +105,7 @@ class SingleAdapter<C extends Single> implements Adapter {
   }
 
   open(_server: string): Connection {
-    return duplicate(Promise.resolve(this.client));
+    return duplicate(this.#multiDatabase?.member() ?? Promise.resolve(this.client));
   }
 }
 
