@@ -41,6 +41,7 @@ interface Request extends Omit<Connect, "kind">, Churn {
   keep: number | null;
   shared: boolean;
   limit: number;
+  permits: number;
   acquire: number;
   lock: number;
   locks: number;
@@ -110,6 +111,7 @@ const operations = {
       ...given,
       shared,
       limit,
+      permits: request.permits,
       renew,
       holdAtLeast,
       holdAtMost: request.hold_at_most,

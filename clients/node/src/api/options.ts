@@ -22,6 +22,8 @@ export interface AcquireOptions {
   readonly shared?: boolean;
   /** How many can hold the lock at once, as with a semaphore. Use the same number everywhere. */
   readonly limit?: number;
+  /** How many of the semaphore's `limit` permits this lock takes, all or none. Default: 1. */
+  readonly permits?: number;
   /** False makes the lease a fixed one: the lock is lost after `ttl`. Default: true. */
   readonly renew?: boolean;
   /** Keeps others out for this long after the grant, even after a release. At most `ttl`. */
@@ -35,7 +37,7 @@ export interface AcquireOptions {
 /** A lock of several keys is exclusive and renewed. */
 export type AcquireAllOptions = Omit<
   AcquireOptions,
-  "shared" | "limit" | "renew" | "holdAtLeast" | "holdAtMost"
+  "shared" | "limit" | "permits" | "renew" | "holdAtLeast" | "holdAtMost"
 >;
 
 const KNOWN_OPTIONS = new Set(
@@ -47,6 +49,7 @@ const KNOWN_OPTIONS = new Set(
     owner: true,
     shared: true,
     limit: true,
+    permits: true,
     renew: true,
     holdAtLeast: true,
     holdAtMost: true,
@@ -77,7 +80,7 @@ export function settingsOf(key: string, options: AcquireOptions, defaultWait: nu
   }
   warnOfUnknown(options);
   const { ttl = DEFAULT_TTL, wait = defaultWait, keep = 10_000, owner = defaultOwner() } = options;
-  const { shared, limit, signal, renew = true, holdAtLeast = 0, holdAtMost } = options;
+  const { shared, limit, permits, signal, renew = true, holdAtLeast = 0, holdAtMost } = options;
   if (typeof owner !== "string") throw new TypeError("owner must be a string");
   if (signal && typeof signal.addEventListener !== "function") {
     throw new TypeError("signal must be an AbortSignal");
@@ -116,6 +119,7 @@ export function settingsOf(key: string, options: AcquireOptions, defaultWait: nu
     }
     mode.push("LIMIT", `${limit}`);
   }
+  if (permits !== undefined) mode.push(...permitsOption(permits, limit));
   const followsLimit = renew && options.ttl === undefined;
   return {
     key,
@@ -130,6 +134,19 @@ export function settingsOf(key: string, options: AcquireOptions, defaultWait: nu
     holdAtMost,
     mode,
   };
+}
+
+/** Returns no option for one permit, so that modules without PERMITS accept the request. */
+function permitsOption(permits: number, limit: number | undefined): string[] {
+  if (!/^[1-9]\d*$/.test(`${permits}`)) {
+    throw new RangeError(`permits must be a whole number above 0, not ${inspect(permits)}`);
+  }
+  if (Number(permits) === 1) return [];
+  if (limit === undefined) throw new TypeError("permits needs a limit, the size of the semaphore");
+  if (Number(permits) > Number(limit)) {
+    throw new RangeError(`permits must not exceed limit (${limit}), but is ${permits}`);
+  }
+  return ["PERMITS", `${permits}`];
 }
 
 /** The same for `acquireAll`, with an empty key. */

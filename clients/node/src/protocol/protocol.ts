@@ -150,6 +150,10 @@ export function explain(cause: unknown): unknown {
   const message = messageOf(cause);
   if (codeOf(cause) === "DEADLOCK") return new LockError("deadlock", message, { cause });
   if (codeOf(cause) === "QUEUEFULL") return new LockError("queue-full", message, { cause });
+  if (message.startsWith("ERR unknown option 'PERMITS'")) {
+    const advice = "upgrade the redis-lock module to 0.1.7 or later";
+    return new Error(`the server cannot grant several permits: ${advice}`, { cause });
+  }
   // The unknown command can also be one that LOCK.GUARD was to run.
   if (!/^ERR unknown command.*LOCK\./i.test(message)) return cause;
   const isQuorum = /unknown command .LOCK\.Q/i.test(message);

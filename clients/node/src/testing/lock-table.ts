@@ -9,6 +9,8 @@ export interface Ask {
   readonly ttl: number;
   /** How many may hold the lock: undefined for an exclusive one, and Infinity for readers. */
   readonly limit?: number | undefined;
+  /** How many permits of `limit` the request takes. Default: 1. */
+  readonly permits?: number;
   /** For how long to keep a place in the queue: 0 gives it up, and undefined asks for none. */
   readonly keep?: number | undefined;
 }
@@ -135,10 +137,11 @@ export class LockTable {
   }
 }
 
-function hasRoom({ holds }: LockState, { owner, limit }: Ask): boolean {
+function hasRoom({ holds }: LockState, { owner, limit, permits = 1 }: Ask): boolean {
   if (limit === undefined) return holds.length === 0;
   const areShares = holds.every(({ ask }) => ask.limit !== undefined && ask.owner !== owner);
-  return areShares && holds.length < limit;
+  const taken = holds.reduce((sum, { ask }) => sum + (ask.permits ?? 1), 0);
+  return areShares && taken + permits <= limit;
 }
 
 /** With a writer neither in the lock nor ahead, it is enough that any of the holders leaves. */

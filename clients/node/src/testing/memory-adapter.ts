@@ -8,6 +8,7 @@ import { type Ask, type LockState, LockTable } from "./lock-table.js";
 const MAX_KEEP = 60_000;
 const MAX_OWNER_BYTES = 512;
 const MAX_LIMIT = 2 ** 32 - 1;
+const MAX_PERMITS = 1000;
 const MAX_GRANTS_SHOWN = 100;
 
 /** Answers the package's requests from a table in memory, in place of a client and its server. */
@@ -112,16 +113,26 @@ function askOf([owner = "", ttl, ...options]: string[]): Ask {
   const valueAfter = (name: string) =>
     options.includes(name) ? options[options.indexOf(name) + 1] : undefined;
   const isShared = options.includes("SHARED");
-  const permits = valueAfter("LIMIT");
+  const size = valueAfter("LIMIT");
   const keep = options.includes("QUEUE") ? Number(valueAfter("QUEUE")) : undefined;
   if (owner === "" || Buffer.byteLength(owner) > MAX_OWNER_BYTES) {
     throw new Error(`ERR owner must be 1 to ${MAX_OWNER_BYTES} bytes long`);
   }
   if (owner === "*") throw new Error("ERR REQID needs an owner of yours, not '*'");
-  if (isShared && permits) throw new Error("ERR SHARED and LIMIT can't be given together");
+  if (isShared && size) throw new Error("ERR SHARED and LIMIT can't be given together");
   if (keep && keep > MAX_KEEP) throw new Error("ERR QUEUE is longer than lock.max-keep allows");
-  const limit = permits ? positive("LIMIT", permits, MAX_LIMIT) : isShared ? Infinity : undefined;
-  return { id: valueAfter("REQID") ?? "", owner, ttl: positive("ttl", ttl), limit, keep };
+  const limit = size ? positive("LIMIT", size, MAX_LIMIT) : isShared ? Infinity : undefined;
+  const permits = permitsOf(valueAfter("PERMITS"), size);
+  return { id: valueAfter("REQID") ?? "", owner, ttl: positive("ttl", ttl), limit, permits, keep };
+}
+
+function permitsOf(word: string | undefined, limit: string | undefined): number {
+  if (word === undefined) return 1;
+  const permits = positive("PERMITS", word);
+  if (permits > MAX_PERMITS) throw new Error(`ERR PERMITS is greater than ${MAX_PERMITS}`);
+  if (limit === undefined) throw new Error("ERR PERMITS needs LIMIT");
+  if (permits > Number(limit)) throw new Error("ERR PERMITS is greater than LIMIT");
+  return permits;
 }
 
 function positive(name: string, word: string | undefined, max = Number.MAX_SAFE_INTEGER): number {
