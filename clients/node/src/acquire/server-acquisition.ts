@@ -24,10 +24,14 @@ const STALL = 20;
 /** One call's wait for a lock in a server's queue. */
 export class ServerAcquisition extends Acquisition<ServerSession> {
   #id = "";
+  #lastHolder: Holder | undefined;
   #withdrawal: Promise<void> | undefined;
 
+  /** A new holder is needed only if the server's limit has lowered the ttl. */
   get #holder(): Holder {
-    return this.session.holder(this.settings.key, this.settings.owner, this.ttl);
+    if (this.#lastHolder?.ttl === this.ttl) return this.#lastHolder;
+    this.#lastHolder = this.session.holder(this.settings.key, this.settings.owner, this.ttl);
+    return this.#lastHolder;
   }
 
   protected async giveUp(): Promise<void> {

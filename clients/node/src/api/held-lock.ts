@@ -54,7 +54,7 @@ export class HeldLock implements Lock {
 
   release(): Promise<boolean> {
     // First, since a listener that hears of a loss now may call this method itself.
-    this.#lease.check();
+    if (this.#lease.listeners) this.#lease.check();
     if (this.#onLoss) this.#lease.listeners?.delete(this.#onLoss);
     this.#released ??= this.#lease.release(this.#releaseTimeout);
     return this.#released;

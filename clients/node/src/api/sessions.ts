@@ -43,11 +43,10 @@ function isQuorum(client: Client | Quorum): client is Quorum {
 
 function serverSessionOf(client: Client): ServerSession {
   // A MemoryServer shows the private names of its data client, but must not lock there.
-  const identity = servers.has(client) ? client : identityOf(client);
-  let session = servers.get(identity);
+  let session = servers.get(client) ?? servers.get(identityOf(client));
   if (!session) {
     session = new ServerSession((events) => adapterOf(withoutView(client), events), clock);
-    servers.set(identity, session);
+    servers.set(identityOf(client), session);
   }
   session.adapter.checkInternals();
   return session;
