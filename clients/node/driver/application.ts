@@ -1,4 +1,4 @@
-// The Redis client of the conformance driver, and the application's own use of it.
+// Creates the driver's Redis client, and sends the commands that an application would send itself.
 
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -61,7 +61,10 @@ export async function connect(request: Connect): Promise<Application> {
   };
 }
 
-/** Returns after the first error too, because node-redis tries to connect for ever. */
+/**
+ * Connects a node-redis client. It also returns after the first error, because node-redis would
+ * keep trying to connect for ever.
+ */
 async function openNodeRedis(request: Connect): Promise<RedisClientType> {
   const client = nodeRedis(request) as RedisClientType;
   client.on("error", report);

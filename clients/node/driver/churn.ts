@@ -1,4 +1,5 @@
-// One caller of the scenario of random schedules.
+// One caller in the scenario of random schedules, which tries, acquires and extends locks at
+// random.
 
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -15,7 +16,7 @@ export interface Churn {
 
 const OPTIONS = { ttl: 30_000, failoverTimeout: 20_000 };
 
-/** Resolves to the number of rounds. */
+/** Runs random actions for `request.ms` milliseconds, and resolves to how many it ran. */
 export async function churn(client: Client | Quorum, request: Churn): Promise<number> {
   const { seed, ms, pause, does, busy, key } = request;
   const random = generator(seed);
@@ -47,7 +48,7 @@ export async function churn(client: Client | Quorum, request: Churn): Promise<nu
   return rounds;
 }
 
-/** Numbers from 0 to 1. `Math.random` takes no seed. */
+/** Returns a seeded generator of numbers from 0 to 1, since `Math.random` cannot be seeded. */
 function generator(seed: number): () => number {
   let state = seed;
   return () => {

@@ -77,7 +77,10 @@ let client: Client | Quorum;
 const inspections = new Map<number, LockInfo>();
 const waits = new Map<number, AbortController>();
 const locks = new Map<number, Lock | MultiLock>();
-/** The signal of these says nothing: it tells only of a loss before the release or export. */
+/**
+ * The locks that were released or exported. Their signals never abort after that, so `held` must
+ * not consult them.
+ */
 const ended = new WeakSet<Lock | MultiLock>();
 const observers = new Map<number, Observer>();
 const batches = new Map<number, Lock[]>();

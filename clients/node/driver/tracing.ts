@@ -1,10 +1,12 @@
-// OpenTelemetry as applications set it up, but without an exporter.
+// Sets up OpenTelemetry as an application would, but without an exporter.
 
 import assert from "node:assert/strict";
 
 let spans = 0;
 
-/** Must run before the Redis client is loaded. */
+/**
+ * Starts tracing. Call it before the Redis library is loaded, or the library is not instrumented.
+ */
 export function startTracing(load: NodeJS.Require): void {
   const { context, trace } = load("@opentelemetry/api");
   const { AsyncLocalStorageContextManager } = load("@opentelemetry/context-async-hooks");
@@ -18,7 +20,10 @@ export function startTracing(load: NodeJS.Require): void {
   new RedisInstrumentation({ requireParentSpan: false });
 }
 
-/** An instrumentation skips, in silence, a version of the client that it does not know. */
+/**
+ * Asserts that spans were created. An instrumentation silently skips client versions that it does
+ * not know.
+ */
 export function assertTraced(): void {
   assert(spans > 0, "the client is not traced");
 }

@@ -15,24 +15,30 @@ import type { Settings } from "./settings.js";
 
 const TOO_SLOW = "the lease expired before the reply arrived; raise ttl";
 
-/** One failure may be no more than a connection that was closed while idle. */
+/**
+ * It takes two failures to log an outage, since one may only mean that an idle connection closed.
+ */
 const FAILURES_OF_AN_OUTAGE = 2;
 
-/** One call's wait for a lock. It yields a lease, or leaves nothing behind on the server. */
+/** One call's wait for a lock. It ends with a lease, or undoes its requests on the server. */
 export abstract class Acquisition<S extends Session> {
   readonly startedAt: number;
   protected readonly wasClientOpen: boolean;
   protected readonly clock: Clock;
-  /** When the wait is over. */
+  /** The time at which the caller's `wait` is over. */
   protected readonly deadline: number;
-  /** When the grace after the wait is over too. */
+  /**
+   * The time at which the call gives up on a silent server: `deadline` plus the failover timeout.
+   */
   protected end: number;
   protected ttl: number;
   protected wake: ((message?: string) => void) | undefined;
   protected cause: unknown;
   protected wasSent = false;
   protected isOver = false;
-  /** The token that the caller got. */
+  /**
+   * The token of the lease that `run` returned, which must not be released as an unwanted grant.
+   */
   protected token: number | undefined;
   #request: Request | undefined;
   #cancellation: { readonly reason: unknown } | undefined;
@@ -65,7 +71,8 @@ export abstract class Acquisition<S extends Session> {
       if (holdAtMost) lease.term.maxHoldDeadline = this.clock.now() + holdAtMost;
       return lease;
     } catch (error) {
-      // The program may end at once, and the background with it.
+      // Wait briefly for the clean-up. The program may exit as soon as it gets the error, and a
+      // clean-up in the background would then never finish.
       const until = Math.min(this.clock.now() + CANCELLATION_GRACE, this.end);
       await this.clock.before(until, this.cancel(error));
       throw error;
@@ -75,7 +82,7 @@ export abstract class Acquisition<S extends Session> {
     }
   }
 
-  /** Ends the wait. Resolves when the place or the grant is given up. */
+  /** Cancels the wait. Resolves once the call has left the queue, or released an unused grant. */
   async cancel(reason: unknown): Promise<void> {
     if (this.isOver) return;
     this.#cancellation ??= { reason };
@@ -84,10 +91,10 @@ export abstract class Acquisition<S extends Session> {
     await this.giveUp();
   }
 
-  /** Resolves to undefined to be called again. */
+  /** Tries to get a lease. If it resolves to undefined, `run` calls it again. */
   protected abstract obtain(): Promise<Lease | undefined>;
 
-  /** Undoes what was sent. May be called several times. */
+  /** Undoes this call's requests on the server. It may be called several times. */
   protected abstract giveUp(): Promise<void>;
 
   protected nextWake(): Promise<string | undefined> {
@@ -101,7 +108,10 @@ export abstract class Acquisition<S extends Session> {
     return new Term(this.ttl, !renew, now + holdAtLeast, followsLimit);
   }
 
-  /** Takes the server's limit if the error refuses a default ttl. Returns whether to ask again. */
+  /**
+   * Lowers a default ttl to the server's limit, if `error` refuses it as too long. Returns true if
+   * the request should be sent again.
+   */
   protected lowerTtl(error: unknown): boolean {
     const { followsLimit, holdAtLeast } = this.settings;
     const ttl = error && followsLimit && this.session.lowerTtl(error, this.ttl, holdAtLeast);
@@ -110,14 +120,17 @@ export abstract class Acquisition<S extends Session> {
     return true;
   }
 
-  /** A caller whose wait is over gets the cause as its error instead. */
+  /**
+   * Logs an outage after repeated failures. Nothing is logged once the wait is over, because the
+   * caller then gets the failure as its error.
+   */
   protected noteFailure(error: unknown, failures: number): void {
     if (failures < FAILURES_OF_AN_OUTAGE || this.isOver || this.clock.now() >= this.deadline)
       return;
     this.session.noteOutage(this.session.outage() ?? error);
   }
 
-  /** The lease of a grant, unless a third of its ttl may have passed. */
+  /** Returns the lease for a grant, or undefined if the reply took more than a third of the ttl. */
   protected freshLease(holder: Holder, token: number, sent: number): Lease | undefined {
     const now = this.clock.now();
     if (now > sent + this.ttl / 3) return undefined;
@@ -126,7 +139,10 @@ export abstract class Acquisition<S extends Session> {
     return new Lease(this.session, holder, token, term);
   }
 
-  /** The lease of a grant, started anew if the reply was late. Undefined if it has ended. */
+  /**
+   * Returns the lease for a grant, or undefined if it has already expired. The lease is renewed
+   * first if the reply took more than a third of the ttl, or if `restarts` is true.
+   */
   protected async runningLease(
     holder: Holder,
     token: number,
@@ -151,11 +167,12 @@ export abstract class Acquisition<S extends Session> {
     return this.clock.now() < term.end ? new Lease(this.session, holder, token, term) : undefined;
   }
 
-  /** Resolves to the reply, or to undefined when the request has expired. */
+  /** Sends a request. Resolves to its reply, or to undefined if the request expires first. */
   protected async send(request: Request): Promise<Reply | undefined> {
     this.throwIfCancelled();
     this.#request = request;
-    // Not at every failure: in a cluster, the replies of other nodes end the outage meanwhile.
+    // Report an outage only once per request. In a cluster, replies from other nodes mark the
+    // outage as over, so each further failure would be logged again.
     request.onRetry = (error) => {
       if (request.attempts === FAILURES_OF_AN_OUTAGE) this.noteFailure(error, request.attempts);
     };
@@ -165,7 +182,7 @@ export abstract class Acquisition<S extends Session> {
     timer.cancel();
     this.#endRequest();
     this.throwIfCancelled();
-    // Only a closed client makes a transient error final.
+    // The transport retries transient errors, so one arrives here only if the client was closed.
     if (reply?.error && isTransient(reply.error) && this.wasClientOpen) {
       throw clientClosedError(this.session.outage() ?? reply.error);
     }

@@ -14,13 +14,16 @@ import { clientClosedError } from "../transport/session.js";
 import { Acquisition } from "./acquisition.js";
 import { Attempt } from "./quorum-attempt.js";
 
-/** Older ones are left to their release in the background. */
+/** How many abandoned attempts a call tracks. Older ones are only released in the background. */
 const REMEMBERED_ATTEMPTS = 8;
 
-/** One call's wait for a lock over a quorum: first in the process's queue, then at a coordinator. */
+/**
+ * One call's wait for a lock on a quorum. It waits in this process's queue for the key first, and
+ * then at a coordinator.
+ */
 export class QuorumAcquisition extends Acquisition<QuorumSession> {
   #attempt: Attempt | undefined;
-  /** The last attempts that may hold the lock although they failed. */
+  /** This call's most recent failed attempts, which the nodes may have granted nevertheless. */
   #abandoned: Attempt[] = [];
 
   protected async obtain(): Promise<Lease> {
@@ -40,12 +43,13 @@ export class QuorumAcquisition extends Acquisition<QuorumSession> {
       }
       if (queue.head !== waiter) {
         if (queue.cause) throw queue.cause;
-        // Otherwise no coordinator has said that the lock is busy, and this caller asks for itself.
+        // Report "busy" only if a coordinator has said so. Otherwise this caller asks once itself.
         if (queue.isContended) throw this.busy();
       }
       return await this.#ask(queue);
     } catch (error) {
-      // First, so that the next head does not get a connection that is about to be closed.
+      // Give up before leaving the queue. That closes the blocked connection, which the next waiter
+      // must not inherit.
       void this.giveUp();
       throw error;
     } finally {
@@ -98,7 +102,10 @@ export class QuorumAcquisition extends Acquisition<QuorumSession> {
     return this.#attempt;
   }
 
-  /** A silent coordinator has to leave time for those that were not asked yet. */
+  /**
+   * Returns the timeout for one attempt. The remaining time is split among the coordinators not yet
+   * tried, so that a silent one cannot use it all.
+   */
   #shareOfTime(failures: number): number {
     const count = this.session.coordinators.length;
     return (this.end - this.clock.now()) / (count - (failures % count));
@@ -110,7 +117,10 @@ export class QuorumAcquisition extends Acquisition<QuorumSession> {
       this.#abandoned = [...this.#abandoned, attempt].slice(-REMEMBERED_ATTEMPTS);
   }
 
-  /** An earlier attempt of this call may be the holder: its first release may have overtaken it. */
+  /**
+   * Releases this call's abandoned attempts again, before "busy" is believed. One of them may be
+   * the holder, if its first release reached the nodes before its request did.
+   */
   async #releaseAbandoned(): Promise<void> {
     const releases = Promise.all(this.#abandoned.map((attempt) => attempt.release()));
     const until = Math.min(this.clock.now() + ATTEMPT_TIMEOUT, this.end);
@@ -125,7 +135,10 @@ export class QuorumAcquisition extends Acquisition<QuorumSession> {
     if (this.clock.now() >= this.end) throw this.failure("no reply from a coordinator");
   }
 
-  /** Prepares for the next coordinator, or throws. */
+  /**
+   * Handles a failed attempt: pauses before the next one, or throws if the error is final or the
+   * time is up.
+   */
   async #recover(
     queue: LocalQueue,
     attempt: Attempt,
@@ -149,7 +162,8 @@ export class QuorumAcquisition extends Acquisition<QuorumSession> {
 
   #accept({ holder }: Attempt, reply: Reply, hasBlocked: boolean): Promise<Lease | undefined> {
     const { token, validity } = decodeQuorumGrant(reply.value);
-    // The time in the queue must not count against a lease that is never renewed.
+    // Restart a fixed lease after a blocking request, so that the time spent waiting does not
+    // shorten it.
     return this.runningLease(
       holder,
       token,

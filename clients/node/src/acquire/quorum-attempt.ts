@@ -13,13 +13,19 @@ import type { QuorumSession } from "../transport/quorum-session.js";
 import { Request } from "../transport/request.js";
 
 const PROBE_INTERVAL = 1000;
-/** After so many probes in a row that find nothing to wait for, the blocked connection is dead. */
+/**
+ * The blocked connection counts as dead after this many probes in a row find the lock free, or held
+ * by the attempt itself.
+ */
 const IDLE_PROBES = 3;
 
-/** One LOCK.QACQUIRE. It cannot be sent again, so it has an owner of its own to be undone by. */
+/**
+ * One LOCK.QACQUIRE request, which must never be sent twice. Each attempt has a unique owner, so
+ * that it can be released without a token.
+ */
 export class Attempt {
   readonly #request: Request;
-  /** The queue whose connection this attempt blocks. */
+  /** The local queue whose connection is blocked by this attempt's request. */
   #blocked: LocalQueue | undefined;
   readonly #coordinator: Coordinator;
   #isRefused = false;
@@ -77,12 +83,13 @@ export class Attempt {
     const probes = session.clock.every(PROBE_INTERVAL, () => this.#probe(coordinator));
     const reply = await this.#reply();
     probes.cancel();
-    // An attempt that its caller has abandoned says nothing about the coordinator.
+    // Move to the next coordinator, unless the error came from abandoning the attempt, which closes
+    // its connection.
     if (reply.error && cannotServe(reply.error) && !this.#undone) session.moveOn(coordinator);
     return reply;
   }
 
-  /** Releases whatever the request has been or will be granted. */
+  /** Gives up the attempt, and releases any grant that it has got or may still get. */
   abandon(): Promise<unknown> {
     this.#undone ??= this.#undo();
     return this.#undone;
@@ -96,13 +103,14 @@ export class Attempt {
     const hasFailed = this.#hasFailed || session.current !== this.#coordinator;
     let isHealthy = false;
     session.clock.after(ATTEMPT_TIMEOUT, () => {
-      // The first release may have overtaken the request.
+      // Release again, because the first release may have reached the nodes before the request.
       void this.release();
       if (this.mayHold && !this.#isAnswered && !isHealthy) session.abandoned.add(this.holder);
     });
     const first = this.#newRelease();
     const reply = await session.send(first);
-    // After a cancellation, only this release shows whether the coordinator is healthy.
+    // A cancelled attempt has no reply, so judge the coordinator by whether it answered this
+    // release at the first try.
     isHealthy = !hasFailed && reply !== undefined && first.attempts === 1;
   }
 
@@ -129,7 +137,10 @@ export class Attempt {
     return new Request(holder.release(null), "withdrawal", session.clock.now() + holder.ttl);
   }
 
-  /** Tests the coordinator, since a blocked connection is silent whether it lives or not. */
+  /**
+   * Checks on the coordinator over another connection. The blocked connection is silent whether the
+   * coordinator is alive or not.
+   */
   async #probe(coordinator: Coordinator): Promise<void> {
     if (this.#isProbing) return;
     const { holder } = this;
@@ -151,9 +162,12 @@ function isRefusal({ value, error }: Reply): boolean {
   return error ? codeOf(error) !== undefined || neverConnected(error) : value === null;
 }
 
-/** The package's own connections do not reconnect, so the request has not left the process. */
+/**
+ * Whether connecting failed. The package's own connections never reconnect, so the request then has
+ * not left the process.
+ */
 function neverConnected(error: unknown): boolean {
   const { code, syscall } = Object(error);
-  // The error for a name with several addresses has only a code.
+  // If a host name has several addresses, the error has a `code` but no `syscall`.
   return code === "ECONNREFUSED" || syscall === "connect" || syscall === "getaddrinfo";
 }

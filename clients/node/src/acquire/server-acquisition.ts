@@ -27,7 +27,9 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
   #lastHolder: Holder | undefined;
   #withdrawal: Promise<void> | undefined;
 
-  /** A new holder is needed only if the server's limit has lowered the ttl. */
+  /**
+   * The holder for the current ttl. It is rebuilt only if the server's limit has lowered the ttl.
+   */
   get #holder(): Holder {
     if (this.#lastHolder?.ttl === this.ttl) return this.#lastHolder;
     this.#lastHolder = this.session.holder(this.settings.key, this.settings.owner, this.ttl);
@@ -39,7 +41,10 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
     await this.#withdrawal;
   }
 
-  /** Resolves to undefined if the id is used up, by a grant that ended before it could be used. */
+  /**
+   * Waits for the lock under a new request id. Resolves to undefined if the grant for that id ended
+   * before it could be used, since the server never grants an id twice.
+   */
   protected async obtain(): Promise<Lease | undefined> {
     const { subscriber } = this.session;
     const { keep } = this.settings;
@@ -51,7 +56,7 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
     try {
       for (let now = firstSent; now < this.deadline; now = this.clock.now()) {
         this.throwIfCancelled();
-        // Set up first: a notification can overtake the reply.
+        // Listen before sending, because the notification can arrive before the request's reply.
         const notified = joinsQueue && this.nextWake();
         if (joinsQueue) subscriber.add(id, (message) => this.wake?.(message));
         const options = joinsQueue ? ["QUEUE", `${keep}`, "NOTIFY", subscriber.channel] : [];
@@ -92,11 +97,15 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
     return Math.max(Math.min(keep, this.ttl) / 3, MIN_BACKOFF);
   }
 
-  /** The grant in a notification, unless a third of its lease may have passed. */
+  /**
+   * Returns the lease for the grant in a notification. Returns undefined if the message has no
+   * grant, or if less than two thirds of the ttl is left. The caller then asks the server again.
+   */
   #announcedLease(message: string, firstSent: number): Lease | undefined {
     const { ttl } = this;
     const grant = decodeNotification(message, firstSent);
-    // An unclaimed grant can be shorter than the minimum hold.
+    // With a minimum hold, always ask again: until the waiter confirms an announced grant, its
+    // lease can be shorter than that hold.
     if (!grant || this.settings.holdAtLeast > 0) return undefined;
     const now = this.clock.now();
     const left = Math.min(grant.keptUntil - now, ttl);
@@ -108,15 +117,17 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
 
   async #lastRequest(): Promise<Lease> {
     const priority = this.wasSent ? "release" : "acquire";
-    // To QUEUE 0 a quiet server says nil, as if somebody held the lock.
+    // A call that does not wait leaves out QUEUE 0. With that option, a server in its quiet time
+    // would reply nil instead of QUIET, as if somebody held the lock.
     const isTry = this.settings.wait === 0;
     const command = this.#command(this.#id, isTry ? [] : WITHDRAW);
     const request = this.#newRequest(this.#id, command, priority, this.end);
     let reply = await this.send(request);
-    // Without QUEUE 0, a copy that is still on its way could be granted.
+    // An unanswered attempt without QUEUE 0 could still arrive and be granted, so withdraw it.
     const needsWithdrawal = isTry && (!reply || request.attempts > 1);
     if (!reply && this.clock.now() > this.end + STALL) {
-      // The event loop was blocked, so the server may have had no chance to reply.
+      // The timeout fired late, so the event loop was blocked and the request may not have had a
+      // chance. Ask once more, with a short extra timeout.
       this.end = this.clock.now() + CANCELLATION_GRACE;
       reply = await this.#send(command, priority, this.end);
     }
@@ -135,7 +146,11 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
     return lease;
   }
 
-  /** A scheduled job must not be skipped in silence, and a loop of tries must not flood the log. */
+  /**
+   * Logs that the server's quiet time refused a free lock. A scheduled job logs this every time, so
+   * that it is never skipped in silence. Other calls log it once, so that a loop cannot flood the
+   * log.
+   */
   #noteQuiet(error: unknown): void {
     const { key, holdAtLeast, failoverTimeout } = this.settings;
     const isJob = holdAtLeast > 0 || failoverTimeout !== undefined;
@@ -144,13 +159,13 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
     warn(`lock ${JSON.stringify(key)} is free but was not granted: ${messageOf(error)}`);
   }
 
-  /** The lease of a grant, unless its reply was late. */
+  /** Returns the lease for a grant, or undefined if the reply came late and needs `#acceptLate`. */
   #accept(token: number, sent: number): Lease | undefined {
     this.session.hasLoggedQuiet = false;
     return this.freshLease(this.#holder, token, sent);
   }
 
-  /** Turns a late grant into a lease that is still running, or releases it. */
+  /** Renews a grant whose reply came late. If no running lease results, releases the grant. */
   async #acceptLate(token: number, sent: number): Promise<Lease | undefined> {
     const holder = this.#holder;
     const lease = await this.runningLease(holder, token, sent, holder.ttl);
@@ -189,7 +204,11 @@ export class ServerAcquisition extends Acquisition<ServerSession> {
     await this.session.send(new Request(this.#holder.release(token), "withdrawal", until));
   }
 
-  /** A client's offline queue can deliver a request after the server forgot its withdrawal. */
+  /**
+   * Undoes a request whose reply arrives after the call has stopped waiting for it. A Redis
+   * client's offline queue can deliver a request so late that the server has forgotten its
+   * withdrawal.
+   */
   #undo(id: string, reply: Reply): void {
     if (!this.isOver && id === this.#id) return;
     const result = decodeAcquire(reply);

@@ -3,7 +3,10 @@ export interface Settings {
   readonly key: string;
   readonly owner: string;
   readonly ttl: number;
-  /** Whether the ttl gives way to the server's limit: it is the default, and the lock is renewed. */
+  /**
+   * Whether the ttl may be lowered to the server's limit. True for a renewed lock whose ttl the
+   * caller did not set.
+   */
   readonly followsLimit: boolean;
   readonly wait: number;
   readonly failoverTimeout: number | undefined;
@@ -11,6 +14,6 @@ export interface Settings {
   readonly renew: boolean;
   readonly holdAtLeast: number;
   readonly holdAtMost: number | undefined;
-  /** The options of LOCK.ACQUIRE that share the lock: none for an exclusive one. */
+  /** The SHARED, LIMIT and PERMITS options of the request. Empty for an exclusive lock. */
   readonly mode: readonly string[];
 }

@@ -1,9 +1,12 @@
 import type { Command } from "../protocol/protocol.js";
 
-/** Names the server of a client that is no cluster. The nodes of a cluster are `host:port`. */
+/** The server name for a client that is not a cluster. Cluster nodes are named `host:port`. */
 export const PRIMARY = "";
 
-/** A connection of the package's own. It never reconnects, and keeps no process alive. */
+/**
+ * A connection that the package has opened itself. It never reconnects, and does not keep the
+ * process alive.
+ */
 export interface Connection {
   /** Resolves, with the cause, when the connection has failed. */
   readonly broken: Promise<unknown>;
@@ -13,32 +16,43 @@ export interface Connection {
 }
 
 export interface ClientEvents {
-  /** The client has a new connection, maybe to another server or database. */
+  /** Called when the client has a new connection, which may lead to another server or database. */
   onReconnect(): void;
-  /** The client was closed. Not all clients tell. */
+  /** Called when the client is closed. Some clients emit no event for that. */
   onEnd(): void;
 }
 
-/** The application's client, whichever library it is from. */
+/** The application's Redis client, behind one interface for all supported libraries. */
 export interface Adapter {
   readonly keyPrefix: string;
-  /** When requests go over a connection of the package's own. */
+  /** Says when requests use the package's own connection instead of the application's. */
   readonly bypass: "never" | "after-failure" | "always";
-  /** Throws if the library lacks a private name on which the key or the primary depends. */
+  /**
+   * Throws if locks could end up in the wrong place: the library lacks a private field that decides
+   * the key or the server, or the client has several databases.
+   */
   checkInternals(): void;
   isClosed(): boolean;
-  /** Why the client has no connection, if it is known to have none. */
+  /**
+   * Returns the connection's error if the client is known to be disconnected, or else undefined.
+   */
   outage(): unknown;
   /** Whether the client is set to use TLS, and has no connection yet. */
   awaitsTls?(): boolean;
-  /** The server that the client takes for the primary of a key. */
+  /** Returns the server that the client believes to be the primary for `key`. */
   serverOf(key: string): string;
-  /** The nodes of a cluster, or `PRIMARY`. */
+  /** Returns the names of a cluster's nodes, or just `PRIMARY` for any other client. */
   servers(): string[];
-  /** Sends over the application's connection. */
+  /** Sends a command over the application's connection. */
   send(command: Command): Promise<unknown>;
-  /** Lets the requests that follow at once share one write, if the library does not see to that. */
+  /**
+   * Batches the requests that are sent before the next microtask into one socket write. Adapters
+   * omit this method if their library batches writes by itself.
+   */
   gatherWrites?(): void;
-  /** Connects with the client's settings. For `PRIMARY` that asks Sentinel or DNS again. */
+  /**
+   * Opens a new connection with the client's settings. For `PRIMARY`, the address is looked up
+   * anew, through Sentinel or DNS.
+   */
   open(server: string): Connection;
 }

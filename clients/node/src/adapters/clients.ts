@@ -1,4 +1,5 @@
-// The Redis clients that the package takes, by their shape: it imports none of them.
+// Structural types for the supported Redis clients, so that the package need not import any of
+// them.
 // biome-ignore-all lint/suspicious/noExplicitAny: the signatures differ between versions
 
 interface Emitter {
@@ -6,7 +7,7 @@ interface Emitter {
   once(event: string, listener: () => void): unknown;
 }
 
-/** A client of ioredis or iovalkey: what `new Redis()` or `new Cluster()` returns. */
+/** A client of ioredis or iovalkey, as created by `new Redis()` or `new Cluster()`. */
 export interface IoRedis extends Emitter {
   readonly isCluster: boolean;
   readonly options: { readonly keyPrefix?: string | undefined };
@@ -18,7 +19,7 @@ export interface IoRedis extends Emitter {
   subscribe(channel: string): Promise<unknown>;
 }
 
-/** A client of node-redis: what `createClient`, `createCluster` or `createSentinel` returns. */
+/** A client of node-redis, as created by `createClient`, `createCluster` or `createSentinel`. */
 export interface NodeRedis extends Emitter {
   readonly isOpen: boolean;
   readonly _keyPrefix?: string | Buffer | undefined;
@@ -29,14 +30,14 @@ export interface NodeRedis extends Emitter {
   subscribe(channel: string, listener: (message: string) => void): Promise<unknown>;
 }
 
-/** What `createClientPool` of node-redis returns. */
+/** A pool of node-redis, as created by `createClientPool`. */
 export interface NodeRedisPool extends Emitter {
   readonly isOpen: boolean;
   execute(task: (client: any) => unknown): Promise<unknown>;
   sendCommand(...args: any[]): Promise<unknown>;
 }
 
-/** What `createSentinel` of node-redis 5 returns, which has no `duplicate`. */
+/** A Sentinel client of node-redis 5, which has no `duplicate` method. */
 export interface NodeRedisSentinel extends Omit<NodeRedis, "duplicate"> {
   getSentinelNode(): unknown;
 }

@@ -1,4 +1,6 @@
-/** The hash slot of a key: CRC-16/XMODEM of its hash tag, or of all of it. */
+/**
+ * Returns a key's cluster slot: the CRC-16/XMODEM of its hash tag, or of the whole key without one.
+ */
 export function slotOf(key: string): number {
   const tag = /^[^{]*\{([^}]+)\}/.exec(key)?.[1] ?? key;
   let crc = 0;
@@ -14,7 +16,10 @@ export interface Address {
   readonly port: number;
 }
 
-/** The setting by which both libraries translate the addresses that a cluster announces. */
+/**
+ * Translates the addresses that a cluster announces. It is `natMap` in ioredis, and
+ * `nodeAddressMap` in node-redis.
+ */
 export type AddressMap = Record<string, Address> | ((server: string) => Address | undefined);
 
 export function addressOf(server: string, map?: AddressMap): Address {

@@ -5,7 +5,8 @@ import { nodeRedisAdapter } from "./node-redis.js";
 
 export function adapterOf(client: Client, events: ClientEvents): Adapter {
   const { call, sendCommand, on } = Object(client);
-  // Pipelines and transactions have the commands of a client, but no events.
+  // Require `on` to rule out pipelines and transactions, which have a client's commands but no
+  // events.
   if (typeof on === "function") {
     if (typeof call === "function") return new IoRedisAdapter(client as IoRedis, events);
     if (typeof sendCommand === "function") return nodeRedisAdapter(client, events);

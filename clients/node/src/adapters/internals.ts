@@ -1,44 +1,63 @@
-// Every name of a Redis library that the package uses and the library does not promise to keep.
-// Tested with ioredis 5.0 to 6.1, iovalkey 0.4 and node-redis 5.0 to 6.4.
+// Lists every private field and method of a Redis library that the package uses. A client that
+// lacks a required one is refused. Tested with ioredis 5.0 to 6.1, iovalkey 0.4 and node-redis 5.0
+// to 6.4.
 
 import type { Socket } from "node:net";
 import type { Client } from "./clients.js";
 import type { AddressMap } from "./cluster.js";
 
 export interface IoRedisInternals {
-  /** Required: the database that `select()` chose, for the package's own connections. */
+  /**
+   * Required. Holds the database that `select()` chose, which the package's own connections must
+   * use.
+   */
   readonly condition?: { readonly select: number };
-  /** The same, while the client reconnects. */
+  /** Holds the previous value of `condition` while the client reconnects. */
   readonly prevCondition?: { readonly select: number };
-  /** Required in a cluster: the nodes of each slot. */
+  /** Required in a cluster. Lists the nodes of each slot, with the primary first. */
   readonly slots?: string[][];
   /**
-   * Without it, errors lack their cause, each request is a write of its own, and the package's
-   * connections keep the process alive.
+   * Optional. The client's socket. Without it, connection errors lack their cause, writes are not
+   * batched, and the package's own connections keep the process alive.
    */
   readonly stream?: Socket;
-  /** Without it, ioredis 5 can be closed without failing its waiters. */
+  /**
+   * Optional. Without this flag, closing an ioredis 5 client while it reconnects would leave its
+   * waiters waiting.
+   */
   readonly manuallyClosing?: boolean;
 }
 
 export interface IoRedisCommandInternals {
-  /** Without it, a cluster redirects each command. */
+  /**
+   * Optional. Tells a cluster client the command's keys. Without it, commands go to an arbitrary
+   * node and are redirected.
+   */
   getKeys(): string[];
 }
 
 export interface NodeRedisInternals {
-  /** Required since 6.1, which added key prefixes. */
+  /** The client's key prefix. Required since node-redis 6.1, which added prefixes. */
   readonly _keyPrefix?: string | Buffer | undefined;
-  /** The client behind a view. Without it, each view has a session of its own. */
+  /**
+   * Optional. The real client behind a view, such as `withAbortSignal()` returns. Without it, each
+   * view would get a session of its own.
+   */
   readonly _self?: Client;
-  /** An own property of views only. */
+  /** Only a view has this as an own property, which tells views from real clients. */
   readonly _commandOptions?: unknown;
-  /** Required in a cluster since 6.0: how to reach a node that the client does not know yet. */
+  /**
+   * Required in a cluster since node-redis 6.0. Its address map says how to reach a node that the
+   * client has not connected to yet.
+   */
   readonly _options?: { readonly nodeAddressMap?: AddressMap };
 }
 
 export interface NodeRedisSentinelInternals<Node> {
-  /** Required: the connection to the primary, without the client's retries. */
+  /**
+   * Required. Runs `task` with the primary's client, on which commands bypass the Sentinel client's
+   * retries.
+   */
   _execute<T>(isReadonly: boolean, task: (client: Node) => Promise<T>): Promise<T>;
 }
 
@@ -53,7 +72,7 @@ export function checkIoRedis(
 
 export function checkNodeRedis(client: object): void {
   if ("getSentinelNode" in client) need("_execute" in client, "node-redis", "_execute");
-  // A client does not tell its version, but this public method came with 6.2.
+  // A client does not expose its version, so detect 6.2 and later by the public `commandDocs`.
   if (!("commandDocs" in client)) return;
   need("_keyPrefix" in client, "node-redis", "_keyPrefix");
   if (isCluster(client)) need("_options" in client, "node-redis", "_options");
@@ -63,7 +82,10 @@ export function isCluster(client: unknown): boolean {
   return "slots" in Object(client);
 }
 
-/** withAbortSignal() and its siblings in node-redis make a view of the client, often per call. */
+/**
+ * Returns the real client behind a node-redis view. Methods such as `withAbortSignal()` create
+ * views, often one per call, and all of them must share the client's session.
+ */
 export function identityOf(client: Client): Client {
   return (Object(client) as NodeRedisInternals)._self ?? client;
 }

@@ -24,12 +24,12 @@ const OWN_OPTIONS = {
   lazyConnect: false,
   reconnectOnError: null,
   retryStrategy: null,
-  // Leaves time to ask the next sentinel after a silent one.
+  // Use half of the attempt timeout, which leaves time to ask another sentinel after a silent one.
   sentinelCommandTimeout: ATTEMPT_TIMEOUT / 2,
   sentinelRetryStrategy: null,
 };
 
-/** `Redis` and `Cluster` of ioredis and iovalkey. */
+/** The adapter for the `Redis` and `Cluster` clients of ioredis and iovalkey. */
 export class IoRedisAdapter implements Adapter {
   readonly bypass = "after-failure";
   readonly #client: Internals;
@@ -37,7 +37,8 @@ export class IoRedisAdapter implements Adapter {
 
   constructor(client: Internals, events: ClientEvents) {
     this.#client = client;
-    // A listener for "error" would silence the warning that ioredis prints when there is none.
+    // Read the error on "close". Listening for "error" would suppress the warning that ioredis
+    // prints when the application has no error listener.
     client.on("close", () => {
       this.#lastError = client.stream?.errored ?? this.#lastError;
     });
@@ -88,8 +89,9 @@ export class IoRedisAdapter implements Adapter {
   send(command: Command): Promise<unknown> {
     const client = this.#client;
     if (!client.isCluster) return client.call(...command);
-    // ioredis finds the keys of a command in a table, which has no commands of modules. So this
-    // stands in for the client while `call` makes the command, and says which key it has.
+    // ioredis looks up a command's keys in a table that lacks module commands, so it could not
+    // route this one. Run `call` on a stand-in for the client, which adds `getKeys` to the command
+    // object.
     const keys: IoRedisCommandInternals = { getKeys: () => [command[1]] };
     const maker = {
       options: {},
@@ -102,7 +104,8 @@ export class IoRedisAdapter implements Adapter {
     const { stream } = this.#client;
     if (stream?.writableCorked !== 0) return;
     stream.cork();
-    // Fake timers hold back nextTick() and queueMicrotask(), and would stall the connection.
+    // Uncork through a promise. Fake timers hold back `nextTick()` and `queueMicrotask()`, which
+    // would stall the connection.
     void Promise.resolve().then(() => stream.uncork());
   }
 
@@ -111,7 +114,8 @@ export class IoRedisAdapter implements Adapter {
     const nodes = client.nodes?.();
     if (!nodes) {
       this.checkInternals();
-      // The application may have called select() since it set the options.
+      // Use the current database, since the application may have called `select()` after
+      // connecting.
       const db = (client.prevCondition ?? client.condition)?.select;
       return duplicate(client, db === undefined ? {} : { db });
     }
@@ -134,10 +138,11 @@ function duplicate(template: IoRedis, options: object): Connection {
   own.on("connect", () => own.stream?.unref());
   own.on("error", (error: unknown) => {
     cause ??= error;
-    // After a failed SELECT, ioredis would go on in the wrong database.
+    // Disconnect on any error, because after a failed SELECT ioredis would go on in the wrong
+    // database.
     own.disconnect();
   });
-  // The commands themselves only say "Connection is closed."
+  // Replace a command's generic "Connection is closed." with the connection's real error.
   const explain = (error: unknown) => Promise.reject(codeOf(error) ? error : (cause ?? error));
   return {
     broken: new Promise((resolve) => own.once("end", () => resolve(cause))),

@@ -12,7 +12,7 @@ import {
 } from "./internals.js";
 import { isMultiDatabase, MultiDatabase } from "./multi-database.js";
 
-// What the real clients have beyond the types that the package accepts.
+// These interfaces add the members that real clients have, but the package's public types omit.
 
 interface Single extends NodeRedis, NodeRedisInternals {
   readonly isReady?: boolean;
@@ -47,7 +47,8 @@ export function nodeRedisAdapter(client: object, events: ClientEvents): Adapter 
 }
 
 class SingleAdapter<C extends Single> implements Adapter {
-  // node-redis hides which database select() chose, so a duplicate could lock in another one.
+  // Stay on the application's connection. node-redis hides which database `select()` chose, so a
+  // duplicate could take the lock in another one.
   readonly bypass: Adapter["bypass"] = "never";
   readonly #multiDatabase: MultiDatabase<Single> | undefined;
   #lastError: unknown;
@@ -98,7 +99,8 @@ class SingleAdapter<C extends Single> implements Adapter {
       return await this.client.sendCommand(command);
     } catch (error) {
       if (codeOf(error) !== "NOAUTH") throw error;
-      // The command followed a failed handshake, whose error the client is about to emit.
+      // NOAUTH means that the handshake before this command failed. Wait a turn for the client to
+      // emit the handshake's error, which names the real cause.
       await setImmediate();
       throw this.outage() ?? error;
     }
@@ -109,7 +111,10 @@ class SingleAdapter<C extends Single> implements Adapter {
   }
 }
 
-/** A pool lends a connection for each command, and fails its callers when it stays empty. */
+/**
+ * The adapter for a pool. It always uses a connection of its own, because a pool lends a connection
+ * for each command, and fails its callers if none becomes free.
+ */
 class PoolAdapter extends SingleAdapter<Pool> {
   override readonly bypass = "always";
   #member: Single | undefined;
@@ -128,10 +133,14 @@ class PoolAdapter extends SingleAdapter<Pool> {
     return duplicate(this.#anyMember());
   }
 
-  /** Only a member shows the settings of the pool. */
+  /**
+   * Borrows one of the pool's clients, since the pool itself does not expose its connection
+   * settings.
+   */
   async #anyMember(): Promise<Single> {
     this.#member ??= await new Promise<Single>((resolve, reject) => {
-      // A pool that cannot connect would add one more reconnecting member for each call.
+      // Fail at once if the pool cannot connect. Each `execute` would add another client that keeps
+      // reconnecting.
       if (this.#lastError && this.client.idleClients === 0) throw this.#lastError;
       this.#onError = reject;
       this.client.execute(resolve).catch(reject);
@@ -140,7 +149,7 @@ class PoolAdapter extends SingleAdapter<Pool> {
   }
 }
 
-/** This client subscribes to the sentinels, and follows the primary by itself. */
+/** The adapter for `createSentinel`, whose client follows a failover by itself. */
 class SentinelAdapter extends SingleAdapter<Sentinel> {
   constructor(client: Sentinel, events: ClientEvents) {
     super(client, events);
@@ -151,7 +160,8 @@ class SentinelAdapter extends SingleAdapter<Sentinel> {
 
   override send(command: Command): Promise<unknown> {
     if (command[0] !== GUARD) return this.client.sendCommand(false, command);
-    // The client itself would send the write again after a broken connection.
+    // Send a guarded write directly to the primary. The Sentinel client would repeat it after a
+    // broken connection, so it could run twice.
     return this.#primary().then((primary) => primary.sendCommand(command));
   }
 
@@ -192,7 +202,8 @@ class ClusterAdapter extends SingleAdapter<Cluster> {
 function duplicate(template: Promise<Single>, address?: Address): Connection {
   let own: Single | undefined;
   let isClosed = false;
-  // A connecting socket keeps the process alive in spite of unref().
+  // A socket that is still connecting keeps the process alive despite `unref()`, so `close` aborts
+  // it.
   const connecting = new AbortController();
   let onBroken: (cause: unknown) => void = () => {};
   const broken = new Promise((resolve) => {
@@ -204,7 +215,8 @@ function duplicate(template: Promise<Single>, address?: Address): Connection {
     const socket = { signal, ...client.options?.socket, ...address, reconnectStrategy: false };
     const created = client.duplicate({ socket, clientSideCache: undefined, pingInterval: 0 });
     created.on("error", onBroken);
-    // node-redis 5 leaks a socket that is destroyed while it connects.
+    // Destroy the client only once it has connected. node-redis 5 leaks a socket that is destroyed
+    // while it connects.
     created.on("connect", () => {
       own = created;
       if (isClosed) queueMicrotask(close);
@@ -220,7 +232,7 @@ function duplicate(template: Promise<Single>, address?: Address): Connection {
     isClosed = true;
     if (!own) connecting.abort();
     if (!own?.isOpen) return;
-    // In node-redis 4 the method is called disconnect.
+    // node-redis 4 has `disconnect` instead of `destroy`.
     (own.destroy ?? Object(own).disconnect).call(own);
   }
 

@@ -14,8 +14,8 @@ import { onAbort } from "./signals.js";
 import { runUnder } from "./work.js";
 
 /**
- * Like `acquire`, for several keys as one lock: all of them or none, within one `wait`.
- * Keys are acquired in the order of their bytes, so two such calls cannot deadlock.
+ * Like `acquire`, but takes several keys as one lock. The call gets all keys or none, within one
+ * `wait`. Keys are acquired in byte order, so two such calls cannot deadlock each other.
  */
 export function acquireAll(
   client: Client | Quorum,
@@ -25,7 +25,7 @@ export function acquireAll(
   return acquireAllWith(client, keys, options, Infinity);
 }
 
-/** Like `acquireAll`, but resolves to null if a key is busy. Asks once, unless it gets a `wait`. */
+/** Like `acquireAll`, but resolves to null if a key is busy. By default it does not wait. */
 export function tryAcquireAll(
   client: Client | Quorum,
   keys: readonly string[],
@@ -75,7 +75,8 @@ export async function acquireAllIn(
     } finally {
       if (stopListening) stopListening();
     }
-    // A new default owner: the server may still have a key of the old one, and see a deadlock.
+    // Start over with a new default owner. The old owner may still hold a key on the server, which
+    // would refuse the next request as a deadlock.
     settings = multiSettingsOf(options, defaultWait);
   }
 }

@@ -16,12 +16,14 @@ import { onAbort } from "./signals.js";
 import { runUnder } from "./work.js";
 
 /**
- * Waits for a lock, in order of arrival, and holds it until `release()`.
+ * Waits for a lock, and holds it until `release()`. Callers get the lock in order of arrival.
  *
  *     await using lock = await acquire(redis, "order:17", { wait: 5000 });
  *     await ship(order, { fence: lock.token, signal: lock.signal });
  *
- * Rejects with a `LockError` when the lock is not to be had, and with the reason of `signal`.
+ * Rejects with a `LockError` if the lock is not granted, and with the signal's reason if the
+ * `signal` option aborts. If the server cannot be reached, the error is the Redis client's or a
+ * timeout.
  */
 export function acquire(
   client: Client | Quorum,
@@ -31,7 +33,7 @@ export function acquire(
   return acquireWith(client, key, options, Infinity);
 }
 
-/** Like `acquire`, but resolves to null if the lock is busy. Asks once, unless it gets a `wait`. */
+/** Like `acquire`, but resolves to null if the lock is busy. By default it does not wait. */
 export function tryAcquire(
   client: Client | Quorum,
   key: string,
@@ -46,9 +48,10 @@ export function nullIfBusy(error: unknown): null {
 }
 
 /**
- * Runs `work` under a lock, and releases it however the work ends. Settles as the work does, but
- * rejects with the code `lost` if the lock was not held to the end, and the work succeeded or was
- * aborted by `lock.signal`.
+ * Acquires a lock, runs `work`, and releases the lock whether the work succeeds or fails.
+ *
+ * Resolves to the work's result, or rejects with its error. If the lock was lost, and the work
+ * either succeeded or was aborted by `lock.signal`, the call rejects with the code `lost`.
  */
 export function withLock<T>(
   client: Client | Quorum,
@@ -59,7 +62,10 @@ export function withLock<T>(
   return runUnder(() => acquire(client, key, options), work);
 }
 
-/** Takes over an exported lock, or rejects with the code `lost`. Resume a handle only once. */
+/**
+ * Takes over a lock from the handle that `export()` returned. Rejects with the code `lost` if the
+ * lock has ended meanwhile. Resume a handle only once, or two callers will hold the lock.
+ */
 export async function resume(client: Client | Quorum, handle: string): Promise<Lock> {
   return new HeldLock(await resumeLease(sessionOf(client), handle));
 }
@@ -76,7 +82,7 @@ function acquireWith(
     throwIfCancelled(key, signal);
     return acquireIn(sessionOf(client), settings, signal);
   } catch (error) {
-    // An async function would cost every lock three more promises.
+    // Reject by hand, because making this function async would add three promises to every lock.
     return Promise.reject(error);
   }
 }
@@ -117,8 +123,8 @@ export function acquisitionOf(
 }
 
 /**
- * Fails the present and future waiters of a client with the code `closed`, and gives up their
- * places. Locks that are held stay held until their release, and the client itself stays open.
+ * Rejects all present and future waiters of a client with the code `closed`, and removes them from
+ * the server's queues. Held locks stay held until their release, and the Redis client stays open.
  */
 export async function close(client: Client | Quorum): Promise<void> {
   await sessionOf(client).close();

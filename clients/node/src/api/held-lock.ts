@@ -5,7 +5,7 @@ import type { Lock } from "./lock.js";
 import { checkMillis } from "./options.js";
 import { readingClock } from "./signals.js";
 
-/** The application's view of one hold of a lease. */
+/** The `Lock` that the application gets. Each re-entry has its own `HeldLock` on the same lease. */
 export class HeldLock implements Lock {
   readonly token: number;
   readonly #lease: Lease;
@@ -53,7 +53,8 @@ export class HeldLock implements Lock {
   }
 
   release(): Promise<boolean> {
-    // First, since a listener that hears of a loss now may call this method itself.
+    // Check for an expired lease before anything else. That may abort the lock's signal, and an
+    // abort listener may call `release()` itself.
     if (this.#lease.listeners) this.#lease.check();
     if (this.#onLoss) this.#lease.listeners?.delete(this.#onLoss);
     this.#released ??= this.#lease.release(this.#releaseTimeout);

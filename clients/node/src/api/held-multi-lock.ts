@@ -2,7 +2,7 @@ import type { Lease } from "../lease/lease.js";
 import type { MultiLock } from "./lock.js";
 import { readingClock } from "./signals.js";
 
-/** The application's view of several leases as one lock. */
+/** The `MultiLock` that the application gets. It has one lease for each key. */
 export class HeldMultiLock implements MultiLock {
   readonly tokens: ReadonlyMap<string, number>;
   readonly signal: AbortSignal;
@@ -28,7 +28,8 @@ export class HeldMultiLock implements MultiLock {
   }
 
   release(): Promise<boolean> {
-    // First, since a listener that hears of a loss now may call this method itself.
+    // Check for an expired lease before anything else. That may abort the lock's signal, and an
+    // abort listener may call `release()` itself.
     this.#check();
     this.#released ??= this.#releaseAll();
     return this.#released;
@@ -46,7 +47,8 @@ export class HeldMultiLock implements MultiLock {
     for (const lease of this.#leases) lease.listeners?.clear();
     const releases = this.#leases.map((lease) => lease.release(this.#releaseTimeout));
     await Promise.allSettled(releases);
-    // A loss says more about the work than the error of another key's release.
+    // If one key was lost and another key's release failed, report the loss. It matters more,
+    // because it means that the work was not protected.
     if (this.#leases.some(({ loss }) => loss)) return false;
     await Promise.all(releases);
     return true;

@@ -12,7 +12,10 @@ export async function inspect(client: Client | Quorum, key: string): Promise<Loc
   return decodeInfo(key, (await call(session, session.holder(key, "", 0).info())).value);
 }
 
-/** Ends one of the grants that `inspect` showed. Resolves to false if it has ended already. */
+/**
+ * Releases another holder's grant, as listed by `inspect`. Resolves to false if that grant has
+ * already ended.
+ */
 export async function forceRelease(client: Client | Quorum, grant: Grant): Promise<boolean> {
   if (typeof grant?.key !== "string" || typeof grant.owner !== "string" || !(grant.holds > 0)) {
     throw new TypeError("grant must be one of the grants that inspect() returned");

@@ -1,10 +1,13 @@
-/** Sorts keys by their UTF-8, as the packages of all languages do. `sort()` compares UTF-16. */
+/**
+ * Sorts keys by their UTF-8 bytes, as the packages for other languages do. A plain `sort()` would
+ * compare UTF-16 code units, which gives a different order.
+ */
 export function inByteOrder(keys: readonly string[]): string[] {
   const sorted = keys.map((key) => Buffer.from(key)).sort(Buffer.compare);
   return sorted.map((bytes) => bytes.toString());
 }
 
-/** Checks the keys of one lock, and gives each of them once, in the order of their acquisition. */
+/** Validates the keys of `acquireAll`, and returns them sorted and without duplicates. */
 export function keysOf(keys: readonly string[]): string[] {
   if (!Array.isArray(keys) || [...keys].some((key) => typeof key !== "string")) {
     throw new TypeError("keys must be an array of strings");

@@ -9,13 +9,19 @@ import type { ServerSession } from "../transport/server-session.js";
 import type { Session } from "../transport/session.js";
 import { acquisitionOf } from "./acquire.js";
 
-/** One pass over several keys, in their order. It yields a running lease for each, or keeps none. */
+/**
+ * One attempt to acquire several keys, one after the other. It ends with a running lease for every
+ * key, or releases the keys that it got.
+ */
 export class MultiAcquisition {
   #leases: Lease[] = [];
   #current: Acquisition<Session> | undefined;
   #cancellation: { readonly reason: unknown; readonly until: number } | undefined;
   #released: Promise<unknown> = Promise.resolve();
-  /** After a loss: resolves when the server has nothing of this pass, or the caller leaves. */
+  /**
+   * Set when an earlier key is lost. Resolves once the server has answered this attempt's releases
+   * and its withdrawal from the queue, or once the caller cancels.
+   */
   #mayStartOver: Promise<void> | undefined;
   #stopWaiting: (() => void) | undefined;
 
@@ -26,7 +32,10 @@ export class MultiAcquisition {
     private readonly signal: AbortSignal | undefined,
   ) {}
 
-  /** Rejects with the code `lost` as soon as an earlier key is lost. */
+  /**
+   * Acquires all keys in order. Rejects with the code `lost` if a key is lost before the last
+   * grant.
+   */
   async run(keys: readonly string[]): Promise<Lease[]> {
     // If the session is closed, let the first key's acquisition fail, so that listeners hear of it.
     if (!this.session.isClosed) this.session.addWaiter(this);
@@ -37,7 +46,8 @@ export class MultiAcquisition {
       for (const lease of this.#leases) lease.listeners?.clear();
       return this.#leases.splice(0);
     } catch (error) {
-      // A named owner that asked for a key before its release would wait for itself.
+      // After a loss the caller starts over, so wait for the releases first. An owner that asked
+      // for a key that it still holds would wait for itself.
       if (this.#mayStartOver) await this.session.clock.before(this.deadline, this.#mayStartOver);
       await this.session.clock.before(this.#cleanUpUntil(), this.#release());
       throw error;
@@ -46,7 +56,7 @@ export class MultiAcquisition {
     }
   }
 
-  /** Ends the wait. Resolves when the place is given up and the earlier keys are released. */
+  /** Cancels the wait. Resolves once the call has left the queue and released its earlier keys. */
   cancel(reason: unknown): Promise<void> {
     this.#stopWaiting?.();
     return this.#giveUp(reason);
@@ -90,13 +100,17 @@ export class MultiAcquisition {
   #release(): Promise<unknown> {
     const leases = this.#leases.splice(0);
     for (const lease of leases) lease.listeners?.clear();
-    // The caller gets the error that ended the wait. A lease that cannot be released expires.
+    // Ignore failed releases, since those leases expire anyway. The caller should get the error
+    // that ended its wait.
     const releases = leases.map((lease) => lease.giveUp());
     this.#released = Promise.allSettled([this.#released, ...releases]);
     return this.#released;
   }
 
-  /** Releases go on in the background after that. A silent server has used up the grace already. */
+  /**
+   * Returns the time until which a failed call waits for its releases, which then go on in the
+   * background. The wait is short if a silent server has already used up the failover timeout.
+   */
   #cleanUpUntil(): number {
     if (this.#cancellation) return this.#cancellation.until;
     const now = this.session.clock.now();

@@ -3,38 +3,56 @@ import type { Settings } from "../acquire/settings.js";
 import { warn } from "../protocol/errors.js";
 import { DEFAULT_TTL, defaultOwner, GRACE, MAX_TIMER } from "../protocol/protocol.js";
 
-/** All times are in milliseconds. */
+/** The options of one acquisition. All times are in milliseconds. */
 export interface AcquireOptions {
-  /** The lease. After a crash others wait this long. Default: 30,000, or the server's limit. */
+  /**
+   * The length of the lease, which is the longest that others wait if this process crashes.
+   * Default: 30,000, or the server's limit if that is lower and the lock is renewed.
+   */
   readonly ttl?: number;
-  /** How long to wait for the lock; 0 asks once. Default: `Infinity`. */
+  /**
+   * How long to wait for the lock. 0 asks once. Default: `Infinity`, or 0 for `tryAcquire` and
+   * `tryAcquireAll`.
+   */
   readonly wait?: number;
   /**
-   * For how long the last request after `wait`, and the release, go on while the server does not
-   * answer. At least 1,000. Default: 1,000 for the former, and the rest of the lease for the latter.
+   * How long a call keeps trying after `wait` is over, if the server does not answer. Default and
+   * minimum: 1,000.
+   *
+   * If you set it, a release also rejects after this time. Otherwise a release keeps trying until
+   * the lease ends.
    */
   readonly failoverTimeout?: number;
-  /** For how long the server keeps a place in the queue that nobody asks for. Default: 10,000. */
+  /**
+   * How long the server keeps this call's place in the queue if the process falls silent. Default:
+   * 10,000.
+   */
   readonly keep?: number;
-  /** Who holds the lock. Give all locks of a task one owner to detect deadlocks. Default: random. */
+  /**
+   * The holder's name. The server can detect deadlocks if a task uses one owner for all its locks.
+   * Default: the host name, the process id and a new random id.
+   */
   readonly owner?: string;
-  /** Holds the lock together with other readers. Writers leave it out. */
+  /** Set to true for a read lock, which other readers can hold at the same time. */
   readonly shared?: boolean;
-  /** How many can hold the lock at once, as with a semaphore. Use the same number everywhere. */
+  /** Makes the lock a semaphore with this many permits. All callers should pass the same number. */
   readonly limit?: number;
   /** How many of the semaphore's `limit` permits this lock takes, all or none. Default: 1. */
   readonly permits?: number;
-  /** False makes the lease a fixed one: the lock is lost after `ttl`. Default: true. */
+  /** Set to false to turn renewals off, so that the lock is lost after `ttl`. Default: true. */
   readonly renew?: boolean;
-  /** Keeps others out for this long after the grant, even after a release. At most `ttl`. */
+  /**
+   * The lock stays taken for this long after the grant, even if it is released earlier. Must not
+   * exceed `ttl`. Default: 0.
+   */
   readonly holdAtLeast?: number;
-  /** Loses the lock this long after the grant, even if the work hangs. Default: no limit. */
+  /** The lock is lost this long after the grant, even if the work hangs. Default: no limit. */
   readonly holdAtMost?: number;
-  /** Cancels the wait. */
+  /** Cancels the wait when it aborts. The call then rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** A lock of several keys is exclusive and renewed. */
+/** The options of `acquireAll`. A lock on several keys is always exclusive and renewed. */
 export type AcquireAllOptions = Omit<
   AcquireOptions,
   "shared" | "limit" | "permits" | "renew" | "holdAtLeast" | "holdAtMost"
@@ -59,7 +77,10 @@ const KNOWN_OPTIONS = new Set(
 const MAX_WARNED_OPTIONS = 100;
 const warnedOptions = new Set<string>();
 
-/** Another library's `timeout` or `retryCount: 0` would otherwise look like a hang. */
+/**
+ * Warns once for each unknown option. Users of other libraries may pass `timeout` or `retryCount:
+ * 0`, and the unlimited wait that follows would look like a hang.
+ */
 function warnOfUnknown(options: AcquireOptions): void {
   for (const name of Object.keys(options)) {
     if (KNOWN_OPTIONS.has(name) || warnedOptions.has(name)) continue;
@@ -106,7 +127,7 @@ export function settingsOf(key: string, options: AcquireOptions, defaultWait: nu
     checkMillis("holdAtMost", holdAtMost, Math.max(holdAtLeast, 1));
     if (!renew) throw new TypeError("holdAtMost is for a renewed lock: a fixed one ends after ttl");
   }
-  // "false" from an environment variable is truthy, and would let several holders in.
+  // The string "false", as from an environment variable, is truthy and would share the lock.
   if (shared && typeof shared === "string") {
     throw new TypeError(`shared must be true or false, not ${inspect(shared)}`);
   }
@@ -149,7 +170,7 @@ function permitsOption(permits: number, limit: number | undefined): string[] {
   return ["PERMITS", `${permits}`];
 }
 
-/** The same for `acquireAll`, with an empty key. */
+/** Checks the options of `acquireAll`, and fills in the defaults. The key is left empty. */
 export function multiSettingsOf(options: AcquireOptions, defaultWait: number): Settings {
   const settings = settingsOf("", options, defaultWait);
   const { shared, limit, renew, holdAtLeast, holdAtMost } = options;

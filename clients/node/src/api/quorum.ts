@@ -2,10 +2,11 @@ import type { Client } from "../adapters/clients.js";
 import { isCluster } from "../adapters/internals.js";
 
 /**
- * Takes the place of a client, for locks over a majority of independent servers (Redlock).
+ * Locks on a majority of independent servers (Redlock). Pass a `Quorum` in place of a client.
  *
- * Each client leads to a server with the module `libredis_quorum.so`. One is used at a time.
- * Make one `Quorum` for the whole process: its locks share connections.
+ * Each client must connect to a coordinator, which is a server with the module
+ * `libredis_quorum.so`. The package uses one coordinator at a time, and moves to the next if it
+ * fails. Create one `Quorum` for the whole process, so that its locks share connections.
  */
 export class Quorum {
   readonly coordinators: readonly Client[];

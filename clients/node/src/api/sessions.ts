@@ -11,8 +11,8 @@ interface Sessions {
   readonly quorums: WeakMap<object, QuorumSession>;
 }
 
-// Shared by the ESM and the CommonJS build, so that `close` of one reaches the waiters of the other.
-// The number has to change with the interface of `Session`.
+// The ESM and the CommonJS build share their sessions through this global, so that `close` in one
+// build reaches the waiters of the other. Raise the number when the interface of `Session` changes.
 const SESSIONS = Symbol.for("redis-lock-client.sessions.7");
 const shared = globalThis as { [SESSIONS]?: Sessions };
 shared[SESSIONS] ??= { servers: new WeakMap(), quorums: new WeakMap() };
@@ -31,18 +31,19 @@ export function sessionOf(client: Client | Quorum): ServerSession | QuorumSessio
   return session;
 }
 
-/** For a client that brings its own adapter. */
+/** Registers the session of a client that has its own adapter, such as a `MemoryServer`. */
 export function setSession(client: Client, session: ServerSession): void {
   servers.set(client, session);
 }
 
-/** Does without `instanceof`, since each build has its own class. */
+/** Avoids `instanceof`, because the ESM and the CommonJS build each have a `Quorum` class. */
 function isQuorum(client: Client | Quorum): client is Quorum {
   return Array.isArray(Object(client).coordinators);
 }
 
 function serverSessionOf(client: Client): ServerSession {
-  // A MemoryServer shows the private names of its data client, but must not lock there.
+  // Look up the client itself first. A MemoryServer forwards the private fields of its data client,
+  // so `identityOf` would return that client, and the lock would be taken on a real server.
   let session = servers.get(client) ?? servers.get(identityOf(client));
   if (!session) {
     session = new ServerSession((events) => adapterOf(withoutView(client), events), clock);

@@ -1,8 +1,9 @@
 const abortListeners = new WeakMap<AbortSignal, Set<() => void>>();
 
 /**
- * Listens to a signal until the returned function is called. All waiters share one listener,
- * because Node.js scans the list for each new one, and warns of more than ten.
+ * Calls `listener` when `signal` aborts, and returns a function that removes it. All waiters on a
+ * signal share one event listener, because Node.js scans the list of listeners whenever one is
+ * added, and warns if there are more than ten.
  */
 export function onAbort(signal: AbortSignal, listener: () => void): () => void {
   const listeners = abortListeners.get(signal) ?? new Set();
@@ -19,7 +20,10 @@ function dispatchAbort(this: AbortSignal): void {
   for (const listener of abortListeners.get(this) ?? []) listener();
 }
 
-/** Whether an error is what a library makes of this signal's abort. Many do not pass its reason on. */
+/**
+ * Guesses whether `error` was caused by the abort of `signal`. Many libraries throw an error of
+ * their own instead of the signal's reason, so error names and nested causes count too.
+ */
 export function isAbortBy(signal: AbortSignal, error: unknown): boolean {
   if (!signal.aborted) return false;
   const errors = new Set([error]);
@@ -31,7 +35,10 @@ export function isAbortBy(signal: AbortSignal, error: unknown): boolean {
   return false;
 }
 
-/** A signal that calls `check` when it is asked, since a blocked event loop runs no timers. */
+/**
+ * Patches `signal` to call `check` whenever its state is read. The signal then shows an expired
+ * lease even if a blocked event loop has kept the timers from running.
+ */
 export function readingClock(signal: AbortSignal, check: () => void): AbortSignal {
   for (const property of ["aborted", "reason"]) {
     Object.defineProperty(signal, property, {
@@ -44,7 +51,7 @@ export function readingClock(signal: AbortSignal, check: () => void): AbortSigna
   return Object.defineProperty(signal, "throwIfAborted", { value: () => throwIfAborted(signal) });
 }
 
-/** The signals of Jest 29's jsdom lack this method. */
+/** Replaces `signal.throwIfAborted()`, which the signals of Jest 29's jsdom lack. */
 export function throwIfAborted(signal: AbortSignal | undefined): void {
   if (signal?.aborted) throw signal.reason;
 }

@@ -2,7 +2,9 @@ import { types } from "node:util";
 import type { Lock, MultiLock } from "./lock.js";
 import { isAbortBy } from "./signals.js";
 
-/** Runs `work` between an acquisition and its release, as `withLock` describes. */
+/**
+ * Implements `withLock` and `withLockAll`: acquires the lock, runs `work`, and releases the lock.
+ */
 export async function runUnder<L extends Lock | MultiLock, T>(
   acquire: () => Promise<L>,
   work: (lock: L) => T | PromiseLike<T>,
@@ -20,7 +22,7 @@ export async function runUnder<L extends Lock | MultiLock, T>(
     }
   } catch (error) {
     const failure = isAbortBy(lock.signal, error) ? lock.signal.reason : error;
-    // The error of the work says more than one of the release.
+    // Ignore a failed release, so that the caller gets the work's error.
     await lock.release().catch(() => {});
     throw failure;
   }

@@ -2,7 +2,7 @@ import { codeOf, GUARD } from "../protocol/protocol.js";
 import { call } from "../transport/call.js";
 import type { Lease } from "./lease.js";
 
-/** Runs a command on the server only while a lease holds the lock. */
+/** Sends a command inside LOCK.GUARD, so that the server runs it only if the lock is still held. */
 export async function guard(
   lease: Lease,
   command: string,

@@ -1,4 +1,4 @@
-// A held lock as a string, which the packages of all languages can resume.
+// Exports a held lock as a string, its handle, and resumes it. All languages use the same format.
 
 import { isUtf8 } from "node:buffer";
 import { LockError } from "../protocol/errors.js";

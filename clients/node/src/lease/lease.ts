@@ -8,19 +8,24 @@ import type { Term } from "./term.js";
 
 const AT_LIMIT = "its maximum hold set by holdAtMost is over";
 
-/** A granted lock: held, then released, exported or lost. */
+/** A granted lock and its renewals. It is held at first, and ends as released, exported or lost. */
 export class Lease {
-  /** Never called once the last release has begun. */
+  /** The callbacks to run when the lock is lost. They never run once the last release has begun. */
   listeners: Set<() => void> | undefined;
-  /** Why the lock was lost, also if only the release found out. */
+  /**
+   * The error that says why the lock was lost. It is also set if the release discovers the loss.
+   */
   loss: LockError | undefined;
   #state: "held" | "lost" | "released" | "exported" = "held";
-  /** One, and one more for each re-entry. */
+  /** The number of unreleased holds: one for the acquisition, and one for each re-entry. */
   #holds = 1;
   #due = 0;
-  /** The one attempt in flight: a renewal replaces the lease, so their order matters. */
+  /**
+   * The renewal in flight. Only one is sent at a time, because each renewal replaces the lease on
+   * the server, so their order matters.
+   */
   #renewal: Request | undefined;
-  /** How many callers renew by themselves, in place of the scheduler. */
+  /** The number of running `extend` and `detach` calls. Scheduled renewals pause meanwhile. */
   #renewingCallers = 0;
   #extensions = 0;
   #failures = 0;
@@ -39,7 +44,9 @@ export class Lease {
     return this.#state === "lost";
   }
 
-  /** Whether the lock is held. Reports the loss if the clock says that the lease is over. */
+  /**
+   * Returns whether the lock is held. If the lease has expired, it marks the lock as lost first.
+   */
   check(): boolean {
     if (this.#state === "held" && this.session.clock.now() >= this.term.end) this.#expire();
     return this.#state === "held";
@@ -61,7 +68,7 @@ export class Lease {
     if (acquisitions.hasSubscribers) reportGrant(holder.name, session.clock.now() - askedAt, token);
   }
 
-  /** Plans the next renewal, or the notice of the lease's end. */
+  /** Schedules `onDue` for the next renewal, or for the end of the lease if that comes first. */
   schedule(): void {
     if (this.#state !== "held") return;
     const { term, session } = this;
@@ -72,7 +79,8 @@ export class Lease {
 
   onDue(): void {
     if (!this.check()) return;
-    // Timers count whole milliseconds, and the notice should not come late.
+    // Expire up to 1 ms early. Timers count whole milliseconds, and the holder must not be told
+    // late.
     if (this.session.clock.now() >= this.term.end - 1) this.#expire();
     else if (this.#wantsRenewal) void this.#renew(undefined);
     else this.schedule();
@@ -87,7 +95,7 @@ export class Lease {
     return this.#inTurn(() => this.#renewAsCaller(ttl));
   }
 
-  /** Ends the lease in this process, and leaves it whole on the server for another one. */
+  /** Stops renewing without a release, so that another process can resume the lock. */
   async detach(): Promise<void> {
     if (this.term.maxHoldDeadline < Infinity) {
       throw new TypeError(`${this.#name} cannot be exported: a handle would not keep holdAtMost`);
@@ -102,14 +110,17 @@ export class Lease {
     this.#report("exported");
   }
 
-  /** Ends one hold. Resolves to whether the lock was held to the end, or rejects after `timeout`. */
+  /**
+   * Releases one hold, and frees the lock if it was the last. Resolves to whether the lock was held
+   * to the end. Rejects if the server refuses the release, or does not answer within `timeout`.
+   */
   async release(timeout = Infinity): Promise<boolean> {
     if (this.#state === "exported") return true;
     const { session, holder, token, term } = this;
     const wasHeld = this.check();
     if (--this.#holds > 0) return wasHeld;
     if (!wasHeld) {
-      // The server may still have a lease that is over here, but nobody waits for that reply.
+      // The server's lease may outlast the local one, so release it, but do not wait for the reply.
       release(session, holder, token, term, 0).catch(() => {});
       return false;
     }
@@ -139,7 +150,10 @@ export class Lease {
     return false;
   }
 
-  /** Releases a lease that no work has used. Also waits for the reply if it is lost. */
+  /**
+   * Releases a lease that the application never got. Unlike `release`, it waits for the server's
+   * reply even if the lock is already lost.
+   */
   giveUp(): Promise<unknown> {
     // A timer or another request's abort may have led here, so restore the acquiring call's context.
     if (this.check()) return this.#hold?.runInAsyncScope(() => this.release()) ?? this.release();
@@ -164,7 +178,9 @@ export class Lease {
     return this.term.needsRenewal && !this.#renewal && this.#renewingCallers === 0;
   }
 
-  /** Repeats a step until it says that it is done. Each time, no renewal is in flight. */
+  /**
+   * Repeats `step` until it resolves to true. Before each run, waits until no renewal is in flight.
+   */
   async #inTurn(step: () => Promise<boolean>): Promise<void> {
     this.#renewingCallers++;
     try {
@@ -179,7 +195,10 @@ export class Lease {
     }
   }
 
-  /** Resolves to whether the attempt succeeded, or after the pause before the next one. */
+  /**
+   * Sends one renewal on behalf of a caller, and resolves to whether it succeeded. After a
+   * transient error it first waits until the next attempt is due.
+   */
   async #renewAsCaller(newTtl: number | undefined): Promise<boolean> {
     const pending = this.#renew(newTtl);
     const reply = await this.session.clock.before(this.term.end, pending);
@@ -239,7 +258,10 @@ export class Lease {
     }
   }
 
-  /** On a link that is slower than the attempt timeout, these are the only replies. */
+  /**
+   * Handles a renewal's reply that arrived after its timeout. If the link is slower than that
+   * timeout, only such late replies keep the lock alive.
+   */
   #onLateRenewal(asked: number, extensions: number, reply: Reply): void {
     const granted = Math.min(this.holder.renewedFor(reply, asked), this.term.cap);
     if (extensions !== this.#extensions || reply.sent + granted <= this.term.end) return;

@@ -11,8 +11,9 @@ export interface Loss {
 }
 
 /**
- * Gives a lock back: at once, or at the end of its minimum hold. Resolves to why the lock counts as
- * lost, if it does, and no later than `until`.
+ * Frees a lock on the server, at once or at the end of its minimum hold. Resolves to undefined if
+ * the lock was held to the end, and otherwise to the reason for its loss. It waits for the server
+ * no longer than `until`.
  */
 export function release(
   session: Session,
@@ -23,7 +24,7 @@ export function release(
 ): Promise<Loss | undefined> {
   const now = session.clock.now();
   if (term.holdLeft(now) > 0) return releaseWithinHold(session, holder, token, term, until);
-  // Not `clock.before`, whose further promise every free lock would pay for.
+  // This inlines `clock.before`, which would add a promise to every release.
   return new Promise((resolve, reject) => {
     const request = newRelease(holder, token, term, until, now);
     const end = (reply: Reply | undefined) => {
@@ -50,9 +51,11 @@ async function releaseWithinHold(
     const hold = term.holdLeft(now);
     if (hold === 0) break;
     if (holder.isQuorum) {
-      // If the lease is over by then, a token would make the coordinator count a loss.
+      // Leave out the token if the lease expires within the hold. Otherwise the coordinator would
+      // find no lock for the token, and count a lost lease.
       const command = holder.release(term.endsWithinMinimumHold ? null : token);
-      // Its nodes never shorten a lease. A timer can be a millisecond early.
+      // A quorum's nodes never shorten a lease, so send the release when the hold is over. Add 1
+      // ms, because a timer can fire that much early.
       clock.after(hold + 1, () =>
         session.send(new Request(command, "withdrawal", clock.now() + term.ttl)),
       );
@@ -61,10 +64,12 @@ async function releaseWithinHold(
     const request = new Request(holder.renew(token, hold), "release", until, "single");
     const reply = await clock.before(until, session.send(request));
     if (!reply && until > 0 && until < term.end) {
-      // The caller's time is over. A request that comes late only keeps the lock longer.
+      // The caller's timeout has passed, so retry in the background. That is safe, because a late
+      // renewal can only keep the lock for longer.
       void session.send(new Request(request.command, "release", term.end));
     }
-    // The server's limit has fallen. The lease stays as it is, and covers the hold.
+    // The server's ttl limit was lowered below the rest of the hold. The current lease stays in
+    // place and covers the hold, so the release counts as successful.
     if (reply?.error && isTtlRefusal(reply.error)) return undefined;
     if (!reply?.error || !session.mayRetry(reply.error)) return lossOf(holder, request, reply);
     failures++;
@@ -72,7 +77,8 @@ async function releaseWithinHold(
   }
   const request = newRelease(holder, token, term, until, clock.now());
   const reply = await clock.before(until, session.send(request));
-  // An attempt without a reply may have cut the lease to the hold, which has ended since.
+  // A failed attempt may still have shortened the lease to the minimum hold, which is now over. So
+  // after a failure, a missing lock is no loss.
   return failures > 0 && reply ? undefined : lossOf(holder, request, reply);
 }
 
@@ -91,7 +97,8 @@ function newRelease(
 function lossOf(holder: Holder, request: Request, reply: Reply | undefined): Loss | undefined {
   if (!reply) return { reason: "the lease expired during the release", cause: request.cause };
   if (reply.error) throw reply.error;
-  // The nodes of a quorum do not remember that an earlier attempt has released the lock.
+  // A quorum's nodes do not remember releases. If a retry finds no lock, an earlier attempt may
+  // have released it, so that is no loss.
   if (confirms(reply) || (holder.isQuorum && request.attempts > 1)) return undefined;
   return { reason: GONE };
 }

@@ -1,29 +1,37 @@
 import { CLAIM_DELAY, MIN_BACKOFF } from "../protocol/protocol.js";
 
 /**
- * The arithmetic of a lease: when it ends, and when and for how long to renew it.
- * docs/contributing/design/client-locks.md gives the reasons.
- * Instants are those of the session's clock.
+ * Calculates when a lease ends, and when and for how long to renew it. All instants are times on
+ * the session's clock. docs/contributing/design/client-locks.md explains the rules.
  */
 export class Term {
-  /** Until when the server certainly keeps the lock. */
+  /** The time until which the server is certain to keep the lock. */
   end = 0;
   renewAt = 0;
   isClaimed = true;
-  /** The shortest renewal that got no reply: it may still arrive, and replace a longer one. */
+  /**
+   * The shortest ttl among the renewals that got no reply. Such a renewal may still reach the
+   * server and replace a longer lease, so no later renewal is trusted for longer than this.
+   */
   cap = Infinity;
-  /** When a fixed lease is meant to end. */
+  /** The time at which a fixed lease should end. Infinity for a renewed lock. */
   #target = Infinity;
-  /** When a maximum hold is over. No lease reaches beyond that, and it never moves. */
+  /**
+   * The time at which `holdAtMost` is over. No lease reaches beyond it, and extensions do not move
+   * it.
+   */
   maxHoldDeadline = Infinity;
-  /** Whether the whole rest of the maximum hold was granted. A quorum confirms less than that. */
+  /**
+   * Whether the current lease was requested up to `maxHoldDeadline`, and so needs no renewal. `end`
+   * cannot show that, because a quorum confirms a little less than was requested.
+   */
   #isLast = false;
 
   constructor(
     public ttl: number,
     readonly isFixed: boolean,
     private readonly holdUntil: number,
-    /** Whether `ttl` is a default that gives way to the server's limit. */
+    /** Whether `ttl` is the default, which may be lowered to the server's limit. */
     public followsLimit = false,
   ) {}
 
@@ -31,7 +39,7 @@ export class Term {
     return (!this.#isLast && this.end < this.#target) || !this.isClaimed;
   }
 
-  /** Whether the maximum hold is to blame if the lease is found to be over now. */
+  /** Whether an expiry that is found at `now` was caused by `holdAtMost`. */
   endsAtLimit(now: number): boolean {
     return this.#isLast || now >= this.maxHoldDeadline;
   }
@@ -40,13 +48,16 @@ export class Term {
     return this.end <= this.holdUntil;
   }
 
-  /** Notes the reply to an acquisition or an extension. */
+  /** Starts the lease after an acquisition or an extension. A fixed lease gets a new target. */
   start(sent: number, granted: number, asked = granted): void {
     if (this.isFixed) this.#target = sent + granted;
     this.confirm(sent, granted, asked);
   }
 
-  /** Notes a grant that came in a notification. */
+  /**
+   * Starts the lease for a grant that came in a notification, and plans an early renewal to confirm
+   * it.
+   */
   startUnclaimed(now: number, left: number): void {
     if (this.isFixed) this.#target = now + this.ttl;
     this.end = now + left;
@@ -54,7 +65,9 @@ export class Term {
     this.renewAt = now + Math.min(CLAIM_DELAY, left / 3);
   }
 
-  /** Notes the reply to a renewal. */
+  /**
+   * Records that the server granted `granted` milliseconds to a request that was sent at `sent`.
+   */
   confirm(sent: number, granted: number, asked: number): void {
     const span = Math.min(granted, this.cap);
     this.end = Math.min(sent + span, this.#target, this.maxHoldDeadline);
@@ -63,7 +76,10 @@ export class Term {
     this.renewAt = roundDown(sent + span / 3, Math.min(this.ttl, this.cap) / 30);
   }
 
-  /** Notes that a renewal is about to be sent. */
+  /**
+   * Moves `end` earlier before a shorter renewal is sent, since the server may apply it at any
+   * time.
+   */
   shorten(now: number, asked: number): void {
     if (now + asked >= this.end) return;
     this.end = now + asked;
@@ -86,7 +102,7 @@ export class Term {
     return Math.min(length, timeUntil(this.maxHoldDeadline, now));
   }
 
-  /** What is left of the minimum hold. */
+  /** Returns the milliseconds that are left of the minimum hold. */
   holdLeft(now: number): number {
     return Math.min(Math.max(Math.ceil(this.holdUntil - now), 0), this.ttl);
   }
@@ -96,7 +112,7 @@ function timeUntil(instant: number, now: number): number {
   return Math.max(Math.ceil(instant - now), 1);
 }
 
-/** Lets leases of about the same age share a timer and a pipeline. */
+/** Rounds a due time down, so that leases of about the same age share a timer and a pipeline. */
 function roundDown(instant: number, step: number): number {
   return Math.floor(instant / step) * step;
 }

@@ -1,12 +1,14 @@
-/** Why a lock was not granted, or is not held any more. */
+/** The error for a lock that was not granted, or is no longer held. `code` gives the reason. */
 export class LockError extends Error {
   override readonly name = "LockError";
 
   constructor(
     /**
-     * `busy`: the time to wait is over. `lost`: the lease ended before the release. `deadlock`: the
-     * holder waits for this owner. `queue-full`: the server lets nobody else wait. `closed`: the
-     * client was closed, or passed to `close`.
+     * - `busy`: the lock was not granted within `wait`.
+     * - `lost`: the lock ended before it was released.
+     * - `deadlock`: waiting would never end, because the holder is this owner or waits for it.
+     * - `queue-full`: the server's limit on waiters is reached.
+     * - `closed`: the Redis client was closed, or was passed to `close`.
      */
     readonly code: "busy" | "lost" | "deadlock" | "queue-full" | "closed",
     message: string,
@@ -16,7 +18,8 @@ export class LockError extends Error {
   }
 }
 
-// A program can load the package both by `import` and by `require`, and then has two classes.
+// Make `instanceof LockError` test a global symbol. A program that loads the package by both
+// `import` and `require` has two `LockError` classes, and each must recognise the other's errors.
 const BRAND = Symbol.for("redis-lock-client.LockError");
 Object.defineProperty(LockError.prototype, BRAND, { value: true });
 Object.defineProperty(LockError, Symbol.hasInstance, {
@@ -30,24 +33,29 @@ export function isBusy(error: unknown): boolean {
   return error instanceof LockError && error.code === "busy";
 }
 
-/** The package's own time limit has passed, and no better cause is known. */
+/** One of the package's own timeouts has passed, and no more specific cause is known. */
 export class TimeoutError extends Error {
   override readonly name = "TimeoutError";
 }
 
-/** Does without `instanceof Error`, which is false in Jest for the errors of Node.js itself. */
+/**
+ * Returns the text of any thrown value. It avoids `instanceof Error`, which in Jest is false for
+ * errors that Node.js itself creates.
+ */
 export function messageOf(error: unknown): string {
   const { message, errors, code } = Object(error);
-  // A connection that fails on all addresses of a name gives an AggregateError without a message.
+  // If a connection fails on every address of a host name, Node.js throws an AggregateError with an
+  // empty message.
   return String(message || errors?.[0]?.message || code || error);
 }
 
-/** For a lease that has expired. Its length shows a ttl that was given in the wrong unit. */
+/** Appends the ttl to the message about an expired lease, so that users notice a wrong unit. */
 export function withTtl(reason: string, ttl: number): string {
   return `${reason} (ttl ${ttl} ms)`;
 }
 
 export function warn(message: string): void {
-  // emitWarning() waits for the next tick, which a program that exits on a loss never reaches.
+  // Emit the warning synchronously. `process.emitWarning()` waits for the next tick, which never
+  // comes if the program exits because of a lost lock.
   process.emit("warning", Object.assign(new Error(message), { name: "RedisLockWarning" }));
 }

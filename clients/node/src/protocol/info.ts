@@ -1,26 +1,29 @@
-// The replies to LOCK.INFO and LOCK.QINFO, in RESP2 or RESP3, and under any type mapping.
+// Decodes the replies to LOCK.INFO and LOCK.QINFO, in RESP2 or RESP3, and under any type mapping of
+// node-redis.
 
 /** One owner's hold of a lock. */
 export interface Grant {
-  /** Without the client's prefix. */
+  /** The lock's key, without the Redis client's key prefix. */
   readonly key: string;
   readonly owner: string;
-  /** Null for a lock of other software, and for a share over a quorum. */
+  /** The fencing token. Null if another library took the lock, or for a reader on a quorum. */
   readonly token: number | null;
   /** Milliseconds left, or null if the lock never expires. */
   readonly ttl: number | null;
-  /** How often the owner has acquired the lock, by the server's count. */
+  /**
+   * How many times the server counts this owner as holding the lock. `reenter()` is not counted.
+   */
   readonly holds: number;
 }
 
-/** A lock as the server saw it. */
+/** The state of a lock on the server, as returned by `inspect`. */
 export interface LockInfo {
   readonly locked: boolean;
   readonly shared: boolean;
   /** Milliseconds until the lock is free, or null if it is free or never expires. */
   readonly ttl: number | null;
   readonly waiters: number;
-  /** At most 100. */
+  /** One grant for each holder. The server lists at most 100. */
   readonly grants: readonly Grant[];
 }
 
@@ -38,7 +41,9 @@ export function decodeInfo(key: string, reply: unknown): LockInfo {
   };
 }
 
-/** Whether other software wrote the key, and gave it no expiry. */
+/**
+ * Whether a LOCK.INFO reply describes a key that never expires and was not written by the module.
+ */
 export function isBlockedForEver(reply: unknown): boolean {
   const info = fieldsOf(reply);
   return Number(info.get("ttl")) === -1 && `${info.get("layout") ?? "module"}` !== "module";
@@ -81,7 +86,7 @@ function fieldsOf(reply: unknown): Fields {
   return fields;
 }
 
-/** Null for a missing or negative number. */
+/** Converts a reply field to a number. Returns null if the field is missing or negative. */
 function numberOf(value: unknown): number | null {
   const number = Number(value ?? -1);
   return number >= 0 ? number : null;

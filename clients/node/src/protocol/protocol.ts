@@ -19,7 +19,7 @@ export const CLAIM_DELAY = 100;
 export const DEFAULT_TTL = 30_000;
 export const TTL_LIMIT_MEMORY = 60_000;
 const MIN_HALVED_TTL = 1000;
-/** Ends the name of a channel whose notifications may carry the grant. */
+/** The channel suffix that asks the server to put the grant into its notification. */
 export const GRANT_SUFFIX = "+grant";
 /** The longest delay of a timer in Node.js. */
 export const MAX_TIMER = 2 ** 31 - 1;
@@ -32,10 +32,10 @@ export type Command = readonly [name: string, key: string, ...args: (string | Bu
 export const GUARD = "LOCK.GUARD";
 export const WITHDRAW = ["QUEUE", "0"];
 
-/** A key, its owner and the ttl, and the commands about them. */
+/** The key, owner and ttl of one lock. Its methods build the commands for that lock. */
 export class Holder {
   readonly isQuorum: boolean = false;
-  /** With the client's prefix. */
+  /** The key on the server, which is `name` with the client's key prefix. */
   readonly key: string;
 
   constructor(
@@ -62,7 +62,10 @@ export class Holder {
     return [name, this.key, this.owner, "TOKEN", `${token}`];
   }
 
-  /** A release that the server tells from the holder's own, and from all but its retries. */
+  /**
+   * Builds a forced release. On a single server it has a new request id, so that the server does
+   * not mistake it for a retry of another release, such as the holder's own.
+   */
   forceRelease(token: number | null): Command {
     return this.isQuorum ? this.release(token) : [...this.release(token), "REQID", randomId()];
   }
@@ -71,7 +74,7 @@ export class Holder {
     return [this.isQuorum ? "LOCK.QINFO" : "LOCK.INFO", this.key];
   }
 
-  /** For how long the reply to a renewal confirms the lease: 0 if it does not. */
+  /** Returns the length of the lease that a renewal's reply confirms, or 0 if it confirms none. */
   renewedFor(reply: Reply, asked: number): number {
     return confirms(reply) ? asked : 0;
   }
@@ -85,7 +88,7 @@ export class QuorumHolder extends Holder {
   }
 }
 
-/** The value or the final error of a request, and when that attempt was sent. */
+/** The result of a request: its value or its final error, and when the last attempt was sent. */
 export interface Reply {
   readonly sent: number;
   readonly value?: unknown;
@@ -120,8 +123,11 @@ export function decodeQuorumGrant(value: unknown): { token: number; validity: nu
 }
 
 /**
- * The token of an announced grant, and until when the server certainly keeps it.
- * The span counts from the start of the place, which is no older than the id's first request.
+ * Decodes a notification of the form `id token span`. Returns the token, and the time until which
+ * the server certainly keeps the grant.
+ *
+ * The server counts `span` from when the request joined the queue. That cannot be before
+ * `firstSent`, so counting from `firstSent` is safe.
  */
 export function decodeNotification(
   message: string,
@@ -139,7 +145,7 @@ export function confirms({ value }: Reply): boolean {
   return integerOf(value) === 1;
 }
 
-/** Both libraries can be set to return integers as strings. */
+/** Also accepts strings, because ioredis and node-redis can be set to return integers that way. */
 function integerOf(value: unknown): number | undefined {
   if (Number.isInteger(value)) return value as number;
   const isInteger = typeof value !== "object" && /^-?\d+$/.test(String(value));
@@ -154,7 +160,8 @@ export function explain(cause: unknown): unknown {
     const advice = "upgrade the redis-lock module to 0.1.7 or later";
     return new Error(`the server cannot grant several permits: ${advice}`, { cause });
   }
-  // The unknown command can also be one that LOCK.GUARD was to run.
+  // Blame the module only for a LOCK command. LOCK.GUARD also gives this error if the command that
+  // it guards is unknown.
   if (!/^ERR unknown command.*LOCK\./i.test(message)) return cause;
   const isQuorum = /unknown command .LOCK\.Q/i.test(message);
   const hint = isQuorum ? "a coordinator needs libredis_quorum.so: " : "";
@@ -186,10 +193,10 @@ export function isTtlRefusal(error: unknown): boolean {
   return messageOf(error).includes("max-ttl allows");
 }
 
-/** A shorter ttl to try, if the error refuses `asked` as too long. */
+/** Returns a shorter ttl to ask for, if `error` says that `asked` exceeds the server's limit. */
 export function allowedTtl(error: unknown, asked: number): number | undefined {
   const refusals = [...messageOf(error).matchAll(/max-ttl allows(?:: (\d+) ms)?/g)];
-  // Older modules do not name their limit.
+  // Older modules do not name their limit, so try half of the refused ttl.
   const half = Math.max(Math.floor(asked / 2), MIN_HALVED_TTL);
   const ttl = Math.min(...refusals.map(([, limit]) => (limit ? Number(limit) : half)));
   return ttl > 0 && ttl < asked ? ttl : undefined;
@@ -200,13 +207,15 @@ export function isDemotion(error: unknown): boolean {
   return DEMOTIONS.has(codeOf(error) ?? "");
 }
 
-/** The pause before a retry, after one or more failures in a row. */
+/**
+ * Returns the pause before a retry. It doubles with each failure in a row, and has random jitter.
+ */
 export function backoff(failures: number, longest = MAX_BACKOFF): number {
   return Math.min(MIN_BACKOFF * 2 ** (failures - 1), longest) * (0.5 + Math.random() / 2);
 }
 
 const ID_LENGTH = 32;
-/** The digits of many ids, since each call for random bytes is slow. */
+/** Random hexadecimal digits for many ids. They are made in bulk, since `randomBytes` is slow. */
 let digits = "";
 let used = 0;
 
@@ -218,7 +227,7 @@ export function randomId(): string {
 
 let processName: string | undefined;
 
-/** Tells operators which process holds a lock. */
+/** Returns a new owner with the host name and process id, so operators can find a lock's holder. */
 export function defaultOwner(): string {
   processName ??= `${hostname()}:${process.pid}:`;
   return processName + randomId();

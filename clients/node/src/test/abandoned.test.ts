@@ -1,4 +1,4 @@
-// The bounds of a quorum's repeated releases. The lease table has their timing.
+// Tests the limits on a quorum's repeated releases. The shared lease table tests their timing.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -15,7 +15,7 @@ function abandon(count: number) {
   const adapter = new ScriptedAdapter(clock, false);
   const session = new QuorumSession([adapter], clock);
   for (let n = 0; n < count; n++) session.abandoned.add(session.holder("k", `${n}`, 9000));
-  /** Answers the requests that come next, if any do within 2 s, and returns their owners. */
+  /** Waits up to 2 s for the next batch of releases, answers them, and returns their owners. */
   async function nextBatch(): Promise<number[]> {
     await clock.pass(clock.now() + 2000, () => adapter.untaken.length > 0);
     const batch = adapter.untaken.splice(0);

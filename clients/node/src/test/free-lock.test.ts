@@ -1,4 +1,4 @@
-// Timeouts that get their timer late, and requests that share a write.
+// Tests of the free lock's optimisations: timers that are created lazily, and batched writes.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -10,7 +10,7 @@ import { LazyClock } from "../transport/lazy-clock.js";
 import { FakeClock } from "./leases/fakes.js";
 import { Server } from "./server.js";
 
-/** A LazyClock over a time that the test moves, and the timers that it has set. */
+/** Creates a LazyClock on fake time, and records the timers that it sets. */
 function setUp(t: { mock: typeof test.mock }) {
   const fake = new FakeClock();
   const timers: { isAwaited: boolean; timer: Timer }[] = [];

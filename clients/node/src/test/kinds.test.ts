@@ -1,4 +1,4 @@
-// What the conformance suite cannot see of re-entry, guards, inspection and quorums.
+// Tests of re-entry, guarded writes, inspection and quorums that the shared scenarios cannot make.
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -133,7 +133,7 @@ test("a node in place of a coordinator names the missing module", async () => {
   }
 });
 
-// Its release and a second request would use up the time of a try on a slow link.
+// On a slow link, a needless release and a second request would use up the try's time.
 test("a try does not undo a request whose connection was refused", async (t) => {
   const quorumModule = MODULE.replace(/lock\.so$/, "quorum.so");
   const up = await Server.start("--loadmodule", quorumModule, "--quorum.node-timeout", "1500");

@@ -5,7 +5,7 @@ import { Script } from "./leases/script.js";
 const file = new URL("../../../conformance/leases.json", import.meta.url);
 const table = JSON.parse(readFileSync(file, "utf8"));
 
-// Most cases end with a lost lock.
+// Most cases end with a lost lock, and Node.js would print a warning for each.
 process.removeAllListeners("warning");
 
 for (const { name, settings, opening, steps, quorum, subscription, ...rest } of table.cases) {

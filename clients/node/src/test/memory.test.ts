@@ -1,4 +1,4 @@
-// What the conformance suite cannot ask of a MemoryServer, or of several keys, through its driver.
+// Tests of MemoryServer and of locks on several keys that the shared scenarios cannot make.
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -134,7 +134,7 @@ test("a signal that aborts with the loss of another lock does not start the wait
 });
 
 test("a named owner starts over only when the server has nothing of its first pass", async () => {
-  // The pauses between retries are random, and decide which request reaches the server first.
+  // Run this many times, because random pauses between retries decide which request arrives first.
   const passes = Array.from({ length: 20 }, async () => {
     const server = new MemoryServer();
     server.occupy("c");

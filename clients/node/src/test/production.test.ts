@@ -1,4 +1,4 @@
-// Busy event loops, losses that abort the work, and libraries that have changed.
+// Tests of blocked event loops, of losses that abort the work, and of changed Redis libraries.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -92,7 +92,7 @@ test("TLS against a plain port is named", async (t) => {
   });
   const clients = [ioredis, nodeRedis].flatMap((client) => [client, new Quorum([client])]);
   const calls = clients.flatMap((client) => [tryAcquire(client, "k"), inspect(client, "k")]);
-  // Now and then the server answers the handshake as if it were a command, and OpenSSL objects.
+  // Sometimes the server answers the handshake as if it were a command, which gives an SSL error.
   await Promise.all(calls.map((call) => assert.rejects(call, /TLS|SSL/)));
 });
 
@@ -145,7 +145,7 @@ test("a quiet time that turns tries away is logged once, and for each job", asyn
   assert.deepEqual(logged, ["first", "job"]);
 });
 
-/** The client as a version of its library would be that no longer has the name. */
+/** Hides one property of a client, to simulate a library version that has removed it. */
 function without(client: object, name: string): Client {
   return new Proxy(client, {
     has: (target, key) => key !== name && key in target,

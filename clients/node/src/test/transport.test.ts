@@ -1,4 +1,4 @@
-// The bound on requests in flight, when attempts end in other ways than by a reply in time.
+// Tests that the limit on requests in flight stays right after timeouts and outages.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -7,7 +7,7 @@ import { Request } from "../transport/request.js";
 import { ServerSession } from "../transport/server-session.js";
 import { FakeClock, ScriptedAdapter, settle } from "./leases/fakes.js";
 
-/** A session whose requests all go over the application's connection, as with node-redis. */
+/** Creates a session whose requests all use the application's connection, as with node-redis. */
 function setUp() {
   const clock = new FakeClock();
   const adapter = new ScriptedAdapter(clock, false);

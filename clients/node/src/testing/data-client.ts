@@ -1,19 +1,24 @@
-// The client to which a MemoryServer leaves all but the locks.
+// Connects a MemoryServer to its data client, which runs all commands other than the lock commands.
 
-/** An object that is `data`, and also has the controls of `server`. */
+/** Returns a proxy that has the members of `data`, and falls back to those of `server`. */
 export function inFrontOf<Server extends object>(data: object, server: Server): Server {
   return new Proxy(data, {
     get(_, name) {
       const owner = name in data ? data : server;
       const value = Reflect.get(owner, name);
       if (typeof value !== "function" || name === "constructor") return value;
-      // Private fields need the object itself, and `bind` would drop the properties of a spy.
+      // Call each method on its real owner, since private fields do not work through a proxy. Wrap
+      // it in a proxy, because `bind` would drop the properties of a test's spy.
       return new Proxy(value, { apply: (method, _, words) => Reflect.apply(method, owner, words) });
     },
   }) as Server;
 }
 
-/** ioredis-mock has only a method for each command, and those of node-redis take other arguments. */
+/**
+ * Runs a raw command on the data client. node-redis gets it through `sendCommand`, since its
+ * command methods take other arguments. ioredis-mock has no such call, so the command's own method
+ * is used.
+ */
 export function runOn(data: object, command: readonly (string | Buffer)[]): unknown {
   const client = Object(data);
   if ("isOpen" in client) return client.sendCommand(command);

@@ -1,17 +1,20 @@
-// What the server's locks mean, as docs/reference/commands.md has it. Time is an argument, in milliseconds.
+// An in-memory model of the server's locks, following docs/reference/commands.md. Methods take the
+// current time as an argument, in milliseconds.
 
 const MAX_PLACES_OF_AN_OWNER = 100;
 
-/** One LOCK.ACQUIRE. */
+/** The arguments of one LOCK.ACQUIRE request. */
 export interface Ask {
   readonly id: string;
   readonly owner: string;
   readonly ttl: number;
-  /** How many may hold the lock: undefined for an exclusive one, and Infinity for readers. */
+  /** The semaphore's size. Undefined for an exclusive lock, and Infinity for a read lock. */
   readonly limit?: number | undefined;
   /** How many permits of `limit` the request takes. Default: 1. */
   readonly permits?: number;
-  /** For how long to keep a place in the queue: 0 gives it up, and undefined asks for none. */
+  /**
+   * How long to keep the request in the queue. 0 withdraws it, and undefined means not to queue.
+   */
   readonly keep?: number | undefined;
 }
 
@@ -33,14 +36,20 @@ export interface LockState {
 
 export class LockTable {
   readonly #locks = new Map<string, LockState>();
-  /** Ids, since a withdrawal can overtake its request. */
+  /**
+   * The ids of withdrawn requests. They are kept because a withdrawal can arrive before its
+   * request.
+   */
   readonly #withdrawn = new Set<string>();
   #lastToken = 0;
 
-  /** `onGrant` gets the id of each request that is granted in the queue. */
+  /** `onGrant` is called with the id of each queued request that is granted. */
   constructor(private readonly onGrant: (id: string) => void) {}
 
-  /** The token, 0 for a place in the queue, or null for a busy lock. Throws an error reply. */
+  /**
+   * Runs LOCK.ACQUIRE. Returns the token, 0 if the request is queued, or null if the lock is busy.
+   * An error reply is thrown.
+   */
   acquire(key: string, ask: Ask, now: number): number | null {
     const lock = this.settle(key, now);
     const granted = lock.holds.find((hold) => hold.ask.id === ask.id);
@@ -68,7 +77,10 @@ export class LockTable {
     return ask.keep > 0 ? 0 : null;
   }
 
-  /** Makes a lease end `ttl` from now, so 0 releases it. Returns the reply of LOCK.RENEW. */
+  /**
+   * Makes a lease end `ttl` ms from now, so a `ttl` of 0 releases it. Returns 1 on success, 0 if
+   * only others hold the lock, and -1 if it is free.
+   */
   setLease(key: string, owner: string, token: number, ttl: number, now: number): number {
     const { holds } = this.settle(key, now);
     const hold = holds.find((each) => each.ask.owner === owner && each.token === token);
@@ -89,7 +101,8 @@ export class LockTable {
     lock.queue = lock.queue.filter(({ ends }) => ends > now);
     for (let next = lock.queue[0]; next && hasRoom(lock, next.ask); next = lock.queue[0]) {
       lock.queue.shift();
-      // The lease starts when the waiter asks again. Until then the grant lasts as the place would.
+      // The grant lasts as long as the queue entry would have. The full lease starts when the
+      // waiter asks again.
       this.#grant(lock, next.ask, next.ends);
       this.onGrant(next.ask.id);
     }
@@ -111,7 +124,10 @@ export class LockTable {
     }
   }
 
-  /** The waits that lead from a request back to the owner `start`, if there are any. */
+  /**
+   * Searches for a deadlock. Returns the chain of waits from `ask` back to the owner `start`, or
+   * null.
+   */
   #cycle(key: string, ask: Ask, start: string, now: number, seen: Set<string>): string[] | null {
     const lock = this.settle(key, now);
     const needsAll = waitsForAllHolders(lock, ask);
@@ -144,7 +160,10 @@ function hasRoom({ holds }: LockState, { owner, limit, permits = 1 }: Ask): bool
   return areShares && taken + permits <= limit;
 }
 
-/** With a writer neither in the lock nor ahead, it is enough that any of the holders leaves. */
+/**
+ * Whether every current holder must leave before `ask` can be granted. That is so if `ask`, a
+ * holder or a request ahead of it is exclusive.
+ */
 function waitsForAllHolders({ holds, queue }: LockState, ask: Ask): boolean {
   const position = queue.findIndex((place) => place.ask === ask);
   const ahead = position < 0 ? queue : queue.slice(0, position);

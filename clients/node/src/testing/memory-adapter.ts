@@ -11,11 +11,15 @@ const MAX_LIMIT = 2 ** 32 - 1;
 const MAX_PERMITS = 1000;
 const MAX_GRANTS_SHOWN = 100;
 
-/** Answers the package's requests from a table in memory, in place of a client and its server. */
+/**
+ * An adapter that answers requests from an in-memory table, in place of a Redis client and server.
+ */
 export class MemoryAdapter implements Adapter {
   readonly keyPrefix = "";
   readonly bypass = "never";
-  /** A notification names the request alone, so the waiter asks again and claims its grant. */
+  /**
+   * The locks. Their notifications carry only the request id, so a waiter asks again for its token.
+   */
   readonly table = new LockTable((id) => this.#subscriber?.(id));
   isReachable = true;
   /** The client that runs guarded writes, if the test has given one. */
@@ -70,7 +74,10 @@ export class MemoryAdapter implements Adapter {
     };
   }
 
-  /** While somebody waits for a key, hands it over as soon as a lease or a place expires. */
+  /**
+   * If `key` has waiters, sets a timer to hand the lock over when the next lease or queue entry
+   * expires.
+   */
   watchExpiry(key: string): void {
     this.#expiries.get(key)?.cancel();
     this.#expiries.delete(key);
@@ -101,7 +108,9 @@ export class MemoryAdapter implements Adapter {
   }
 }
 
-/** Has the code of an error reply, so that the package does not try again. */
+/**
+ * Builds the error for an unsupported command. It starts with `ERR`, so the package does not retry.
+ */
 export function unsupported(command: string): Error {
   return new Error(
     `ERR MemoryServer does not run ${command}: it has locks only, and no guarded writes, ` +

@@ -8,7 +8,10 @@ import { inFrontOf } from "./data-client.js";
 import { MemoryAdapter, unsupported } from "./memory-adapter.js";
 import { MemorySession } from "./memory-session.js";
 
-/** Users get this class with the constructors of memory-server.ts, which describes it. */
+/**
+ * The implementation of `MemoryServer`. memory-server.ts exports it with typed constructors and
+ * docs.
+ */
 export class MemoryServer extends EventEmitter implements InMemory {
   readonly #clock = new Clock();
   readonly #adapter = new MemoryAdapter(this.#clock);
@@ -26,7 +29,9 @@ export class MemoryServer extends EventEmitter implements InMemory {
     return client;
   }
 
-  /** Lets somebody else hold a key exclusively, until `revoke`. Throws if the key is held. */
+  /**
+   * Makes another owner hold `key` exclusively, until `revoke`. Throws if the key is already held.
+   */
   occupy(key: string): void {
     checkKey(key);
     const ask = { id: randomId(), owner: "MemoryServer", ttl: Infinity };
@@ -52,25 +57,29 @@ export class MemoryServer extends EventEmitter implements InMemory {
     this.#session.scheduler.revoke(holds.map(({ token }) => token));
   }
 
-  /** While false, every request fails as with a refused connection, and leases expire. */
+  /**
+   * Simulates an outage. While it is set to false, requests fail with ECONNREFUSED and leases
+   * expire.
+   */
   setReachable(isReachable: boolean): void {
     if (typeof isReachable !== "boolean") throw new TypeError("setReachable needs true or false");
     this.#adapter.isReachable = isReachable;
   }
 
-  /** The keys that are held now, sorted. */
+  /** Returns the keys that are held now, sorted. */
   heldKeys(): string[] {
     return inByteOrder(this.#adapter.table.heldKeys(this.#clock.now()));
   }
 
-  /** Rejects, since there are only locks. */
+  /** Always rejects, because a `MemoryServer` without a data client supports only locks. */
   async sendCommand(..._words: unknown[]): Promise<never> {
     throw unsupported("sendCommand()");
   }
 }
 
-// Code that keeps its data on the same client gets a better error than "is not a function".
-// A proxy for all names would also answer to `then`, and to the hooks that frameworks look for.
+// Define common Redis methods that throw a clear error, for code that also stores data through this
+// client. A proxy for all method names would not do: it would also appear to have `then`, and the
+// hooks that frameworks look for.
 const COMMON_METHODS = `call decr del eval evalsha exists expire get hGet hGetAll hSet hget hgetall
   hset incr incrBy incrby mGet mget multi ping pipeline publish set setEx setex subscribe`;
 for (const name of COMMON_METHODS.split(/\s+/)) {

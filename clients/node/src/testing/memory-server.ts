@@ -3,13 +3,16 @@ import { MemoryServer as MemoryLocks } from "./memory-locks.js";
 export type MemoryServer = MemoryLocks;
 
 /**
- * Locks in memory, for unit tests. It takes the place of a client or a `Quorum` in every function
- * of the package, and needs no closing.
+ * Keeps locks in memory, for unit tests. Pass it to any function of the package in place of a
+ * client or a `Quorum`. It does not need to be closed.
  */
 export const MemoryServer = MemoryLocks as {
-  /** Runs no other Redis command. */
+  /** Creates a server that supports only locks, and no other Redis commands. */
   new (): MemoryServer;
-  /** Passes all other commands and guarded writes on to `data`, such as an ioredis-mock. */
+  /**
+   * Creates a server that passes guarded writes and all other Redis commands to `data`, such as an
+   * ioredis-mock.
+   */
   new <Data extends object>(data: Data): Data & MemoryServer;
   readonly prototype: MemoryServer;
 };

@@ -3,7 +3,10 @@ import { Scheduler } from "../transport/scheduler.js";
 import { ServerSession } from "../transport/server-session.js";
 import type { Waiter } from "../transport/session.js";
 
-/** Tells leases of a loss at once. With a real server they find out at their next renewal. */
+/**
+ * A scheduler that marks revoked leases as lost at once. With a real server, a lease would find out
+ * only at its next renewal.
+ */
 class RevokingScheduler extends Scheduler {
   readonly #revoked = new Set<number>();
 
@@ -12,7 +15,9 @@ class RevokingScheduler extends Scheduler {
     for (const lease of this.all()) this.#tell(lease as Lease);
   }
 
-  /** A grant may have been on its way to the caller when it was revoked. */
+  /**
+   * Also checks each added lease, since its grant may have been revoked before the caller got it.
+   */
   override add(lease: Lease, due: number): void {
     super.add(lease, due);
     this.#tell(lease);
@@ -23,7 +28,7 @@ class RevokingScheduler extends Scheduler {
   }
 }
 
-/** Has no connections to keep or to close, so it leaves no timer to a test that has ended. */
+/** The session of a MemoryServer. It has no connections to sweep, so no timer outlives a test. */
 export class MemorySession extends ServerSession {
   override readonly scheduler = new RevokingScheduler(this.clock);
 

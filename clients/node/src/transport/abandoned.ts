@@ -5,7 +5,10 @@ import type { Session } from "./session.js";
 export const DURATION = 120_000;
 export const MAX_ATTEMPTS = 1024;
 const BATCH_SIZE = 8;
-/** Short, because the abandoned waits for one key are granted in turn and their delays add up. */
+/**
+ * The shortest pause between rounds of releases. It is short because abandoned waits for one key
+ * are granted one after the other, and each blocks the key until the next round.
+ */
 export const MIN_PAUSE = 500;
 const PAUSE_PER_ATTEMPT = 2;
 
@@ -15,17 +18,17 @@ export interface Entry {
 }
 
 /**
- * Repeats the releases of attempts whose coordinator has failed.
+ * Keeps releasing the quorum attempts whose coordinator has failed.
  *
- * A coordinator that returns from a network cut can grant a wait before TCP tells it that the client
- * has disconnected. No reply rules out such a grant, so the releases go on for a fixed time.
+ * After a network cut, a coordinator can grant a waiting request before it notices that the client
+ * has disconnected. No reply rules that out, so the releases are repeated for a fixed time.
  */
 export class AbandonedAttempts {
   #entries: Entry[] = [];
 
   constructor(private readonly session: Session) {}
 
-  /** The owner must be unique to the attempt, since the releases carry no token. */
+  /** Adds an attempt. Its owner must be unique to it, because the releases carry no token. */
   add(holder: Holder): void {
     this.#entries.push({ holder, end: this.session.clock.now() + DURATION });
     if (this.#entries.length > MAX_ATTEMPTS) this.#entries.shift();
@@ -40,7 +43,8 @@ export class AbandonedAttempts {
       while (round.length > 0) {
         const batch = round.splice(0, BATCH_SIZE).filter((entry) => isWanted(session, entry));
         await Promise.all(batch.map(({ holder }) => release(session, holder)));
-        // A connecting socket keeps the process alive, so let it exit between batches.
+        // Pause between batches, so that the process can exit. A connecting socket would keep it
+        // alive.
         await pause(session, 1);
       }
       this.#entries = this.#entries.filter((entry) => isWanted(session, entry));
@@ -52,7 +56,7 @@ export function isWanted(session: Session, { end }: Entry): boolean {
   return session.clock.now() < end && !session.isClosed && !session.isClientClosed();
 }
 
-/** Makes one attempt, which closing may end. */
+/** Sends one release without retries. Closing the session may abort it. */
 export function release(session: Session, holder: Holder): Promise<Reply | undefined> {
   const expires = session.clock.now() + ATTEMPT_TIMEOUT;
   const request = new Request(holder.release(null), "release", expires, "single");
@@ -60,7 +64,7 @@ export function release(session: Session, holder: Holder): Promise<Reply | undef
   return session.send(request);
 }
 
-/** Unlike `Clock.sleepUntil`, this does not keep the process alive. */
+/** Waits for `delay` ms. Unlike `Clock.sleepUntil`, it does not keep the process alive. */
 export function pause(session: Session, delay: number): Promise<void> {
   return new Promise((resolve) => session.clock.after(delay, resolve));
 }

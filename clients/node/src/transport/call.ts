@@ -2,7 +2,10 @@ import { ATTEMPT_TIMEOUT, type Command, explain, GRACE, type Reply } from "../pr
 import { Request, type Retries } from "./request.js";
 import type { Session } from "./session.js";
 
-/** Resolves to a reply that is no error, or rejects within a few seconds. */
+/**
+ * Sends a command and resolves to its reply. Rejects on an error reply, or if no reply comes within
+ * a few seconds.
+ */
 export async function call(
   session: Session,
   command: Command,

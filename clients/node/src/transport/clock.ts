@@ -1,30 +1,39 @@
-// Not the global one, which fake timers would hold back beyond the time that a test has advanced.
+// Import `setImmediate`, because fake timers replace the global one. A timeout would then not fire
+// until the test advanced the time again.
 import { setImmediate } from "node:timers";
 import { TimeoutError } from "../protocol/errors.js";
 import { ATTEMPT_TIMEOUT, MAX_TIMER } from "../protocol/protocol.js";
 
-/** An attempt's time limit runs in so many steps, and a blocked event loop uses up only one. */
+/**
+ * An attempt's timeout is split into this many timers in a row. A blocked event loop then uses up
+ * only one of them, instead of the whole timeout.
+ */
 const STEPS = 8;
 
 export interface Timer {
   cancel(): void;
 }
 
-/** Monotonic time in milliseconds, and waiting with time limits. Tests bring their own time. */
+/**
+ * Provides monotonic time in milliseconds, timers and timeouts. Tests replace it with a fake clock.
+ */
 export class Clock {
   now(): number {
     return performance.now();
   }
 
-  /** Runs an action after a delay. Only a timer that a caller waits for keeps the process alive. */
+  /** Runs `action` after `delay`. The timer keeps the process alive only if `isAwaited` is true. */
   after(delay: number, action: () => void, isAwaited = false): Timer {
     const timer = setTimeout(action, Math.min(Math.max(Math.ceil(delay), 1), MAX_TIMER));
-    // Under jsdom a timer is a number.
+    // Under jsdom, `setTimeout` returns a number, which has no `unref`.
     if (!isAwaited) timer.unref?.();
     return { cancel: () => clearTimeout(timer) };
   }
 
-  /** Like `after`, but at an instant, and for an action that is nearly always cancelled soon. */
+  /**
+   * Runs `action` at the time `due`. Use it for timeouts that are nearly always cancelled soon,
+   * which `LazyClock` makes cheap.
+   */
   timeout(due: number, action: () => void, isAwaited = false): Timer {
     return this.after(due - this.now(), action, isAwaited);
   }
@@ -42,12 +51,18 @@ export class Clock {
     return new Promise((resolve) => this.after(deadline - this.now(), resolve, true));
   }
 
-  /** Runs an action at the deadline, after the replies that came. Keeps the process alive. */
+  /**
+   * Runs `action` at `deadline`, after reading any replies that have already arrived. The timer
+   * keeps the process alive.
+   */
   at(deadline: number, action: (nothing: undefined) => void): Timer {
     return this.timeout(deadline, () => afterReading(action), true);
   }
 
-  /** A promise's value, or undefined at the deadline. Keeps the process alive until then. */
+  /**
+   * Settles like `promise`, or resolves to undefined at `deadline`. Keeps the process alive
+   * meanwhile.
+   */
   before<T>(deadline: number, promise: Promise<T>): Promise<T | undefined> {
     return new Promise((resolve, reject) => {
       const timer = this.at(deadline, resolve);
@@ -64,14 +79,20 @@ export class Clock {
     });
   }
 
-  /** Rejects when the process could have read a reply for the length of the limit. */
+  /**
+   * Settles like `promise`, or rejects with a `TimeoutError` after `limit` ms. Time during which
+   * the event loop was blocked counts only in part.
+   */
   attempt<T>(promise: Promise<T>, limit = ATTEMPT_TIMEOUT): Promise<T> {
     return new Promise((resolve, reject) => {
       this.watch(promise, this.now(), limit, resolve, reject);
     });
   }
 
-  /** Like `attempt`, without a further promise. Calls one of the listeners, once, and later. */
+  /**
+   * Like `attempt`, but with callbacks, which saves a promise. Exactly one of the two callbacks is
+   * called, and never synchronously.
+   */
   watch<T>(
     promise: Promise<T>,
     sent: number,
@@ -101,7 +122,10 @@ export class Clock {
   }
 }
 
-/** After a blocked event loop timers run before I/O, so a timeout first lets the replies be read. */
+/**
+ * Runs `action` after the event loop has polled for I/O. After a blocked loop, timers run first, so
+ * a timeout could otherwise beat a reply that has already arrived.
+ */
 function afterReading(action: (nothing: undefined) => void): void {
   setImmediate(action, undefined);
 }

@@ -4,19 +4,26 @@ import { type Command, codeOf, isFull, type Reply } from "../protocol/protocol.j
 import type { Clock } from "./clock.js";
 
 const CONNECTION_IDLE = 10_000;
-/** How long a probe may wait behind those of other keys. */
+/** A probe is dropped if it has waited this long behind the probes for other keys. */
 const PROBE_EXPIRY = 5000;
 
 /**
- * One server that asks the nodes. Its commands block their connection and must not be sent again,
- * so each request has a connection of the package's own to itself.
+ * The connections to one coordinator, a server that forwards requests to the quorum's nodes. Its
+ * commands block their connection and must not be resent by the Redis client. So each request gets
+ * exclusive use of a connection that the package has opened.
  */
 export class Coordinator {
-  /** How many requests have a connection, apart from probes. The session bounds them. */
+  /** The number of requests in flight, not counting probes. `QuorumSession` limits it. */
   inFlight = 0;
-  /** Each with the time of its last reply. The newest is used first, so that the others expire. */
+  /**
+   * The idle connections, each with the time of its last reply. The newest is reused first, so that
+   * surplus ones stay idle and get closed.
+   */
   readonly #idle: { readonly connection: Connection; readonly since: number }[] = [];
-  /** In use, but closed with the idle ones: while they connect, the process cannot exit. */
+  /**
+   * Connections that carry background releases. `closeIdle(0)` closes them too, because a
+   * connecting socket would keep the process from exiting.
+   */
   readonly #expendable = new Set<Connection>();
   readonly #broken = new WeakSet<Connection>();
   #lastProbe: Promise<unknown> = Promise.resolve();
@@ -32,7 +39,11 @@ export class Coordinator {
     return this.#idle.length > 0 || this.#expendable.size > 0;
   }
 
-  /** Makes one attempt, within the attempt timeout. Only a withdrawal outlives the client. */
+  /**
+   * Sends a command once, within the attempt timeout. After the application has closed its client,
+   * only withdrawals still use the package's connections. Other commands go to the closed client,
+   * and get its error.
+   */
   async send(command: Command, isWithdrawal = false, isExpendable = false): Promise<Reply> {
     const sent = this.clock.now();
     try {
@@ -47,12 +58,15 @@ export class Coordinator {
     }
   }
 
-  /** Probes go one at a time, since each waits for the slowest node. Undefined: it was dropped. */
+  /**
+   * Sends a probe after all earlier ones, so that probes need only one connection although each
+   * waits for the slowest node. Resolves to undefined if the probe waited too long to be sent.
+   */
   probe(command: Command): Promise<Reply | undefined> {
     const expires = this.clock.now() + PROBE_EXPIRY;
     const known = this.#unansweredProbe;
     const probe = this.#lastProbe.then(async () => {
-      // Those that waited need not find out one by one that the coordinator is gone.
+      // If a probe ahead of this one got no answer, reuse its failure instead of timing out again.
       if (this.#unansweredProbe !== known) return this.#unansweredProbe;
       if (this.clock.now() >= expires) return undefined;
       const reply = await this.send(command);
@@ -89,7 +103,8 @@ export class Coordinator {
         this.#keep(connection);
       } else {
         connection.close();
-        // The others are probably dead too. Those to a full server are the only ones that work.
+        // The idle connections are probably dead too, so close them. Keep them if the server is
+        // merely full, since it accepts no new ones.
         if (!isFull(error)) this.closeIdle(0);
       }
       throw error;

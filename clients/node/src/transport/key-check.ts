@@ -9,13 +9,18 @@ export const CHECK_DELAY = 2000;
 const MAX_KEYS = 100;
 const FORGET_INTERVAL = 60_000;
 
-/** Warns when a lock waits for a key that never expires, such as the application's data. */
+/**
+ * Warns if a call waits for a key that never expires, such as a key with the application's data.
+ */
 export class KeyCheck {
   readonly #warned = new Set<string>();
   #checked = new Set<string>();
   #forgetAt = -Infinity;
   #isRefused = false;
-  /** Checks run one at a time, so that a user without the permission is refused once. */
+  /**
+   * The end of the chain of checks. They run one at a time, so that an ACL user who may not run
+   * LOCK.INFO causes only one refusal.
+   */
   #last = Promise.resolve();
 
   constructor(private readonly session: Session) {}

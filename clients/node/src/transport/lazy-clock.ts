@@ -1,6 +1,6 @@
 import { Clock, type Timer } from "./clock.js";
 
-/** For how long a timeout goes without a timer of its own. */
+/** How long a new timeout waits in a batch before it gets a real timer, in milliseconds. */
 const BATCH_TIME = 10;
 
 class Timeout implements Timer {
@@ -26,15 +26,17 @@ interface Batch {
 }
 
 /**
- * A clock that sets the timer of a timeout only if that is not cancelled within a few milliseconds.
- * A free lock has five timeouts, and their timers would be the largest part of its cost.
+ * A clock that creates a timeout's timer only if the timeout is not cancelled within a few
+ * milliseconds. Acquiring and releasing a free lock starts five timeouts, and real timers for them
+ * would be its largest cost.
  */
 export class LazyClock extends Clock {
   #batch: Batch | undefined;
 
   override now(): number {
     const now = super.now();
-    // Not left to the batch's timer alone, which an application's fake timers may have dropped.
+    // Drop an old batch here too. Its timer may never fire, if the application's fake timers have
+    // discarded it.
     if (this.#batch && Math.abs(now - this.#batch.opened) > BATCH_TIME) this.#batch = undefined;
     return now;
   }
@@ -61,7 +63,8 @@ export class LazyClock extends Clock {
       const { due, action, isAwaited } = timeout;
       if (!action) continue;
       const delay = due - this.now();
-      // After a blocked event loop, a timer would cost one more turn.
+      // Run an overdue action now, since a new timer would delay it by another turn of the event
+      // loop.
       if (delay <= 0) action();
       else timeout.timer = this.after(delay, action, isAwaited);
     }

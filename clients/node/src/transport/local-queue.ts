@@ -6,11 +6,14 @@ import type { Coordinator } from "./coordinator.js";
 /** Called when the waiter has become the head of the queue. */
 type Waiter = () => void;
 
-/** A process's waiters for one key of a quorum, and the one connection that blocks for them. */
+/**
+ * This process's waiters for one key of a quorum. Only the first of them sends a blocking request,
+ * so they share one connection.
+ */
 export class LocalQueue {
   /** Whether a coordinator has said that the lock is taken, and none has failed since. */
   isContended = false;
-  /** The last error, unless a coordinator has answered since. */
+  /** The last error from a coordinator. It is cleared when a coordinator answers. */
   cause: unknown;
   readonly #waiters = new Set<Waiter>();
   #connection: Connection | undefined;
@@ -33,7 +36,7 @@ export class LocalQueue {
     else if (wasHead) this.head();
   }
 
-  /** Sends a request with BLOCK, once and without a time limit. */
+  /** Sends a request with BLOCK over the queue's connection, without retries or a timeout. */
   async block(coordinator: Coordinator, command: Command): Promise<Reply> {
     if (coordinator !== this.#connectedTo) this.disconnect();
     const sent = this.clock.now();

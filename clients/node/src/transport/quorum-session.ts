@@ -16,13 +16,15 @@ import { Queue, type Request } from "./request.js";
 import { Session } from "./session.js";
 import { StrandedVotes } from "./stranded.js";
 
-/** Per coordinator, for the requests that do not wait for a lock. */
+/** The most connections per coordinator, not counting those for probes and blocking requests. */
 const CONNECTIONS = 64;
-/** Acquisitions leave these to the locks that are held. */
+/** How many of those connections are reserved for renewals and releases. */
 const RESERVED = 16;
 const MIN_TIMEOUT = 100;
 
-/** Gets each request to a coordinator, and moves to the next when one fails. */
+/**
+ * The session of a `Quorum`. It sends requests to one coordinator, and moves on if that one fails.
+ */
 export class QuorumSession extends Session {
   readonly coordinators: readonly Coordinator[];
   readonly queues = new Map<string, LocalQueue>();
@@ -91,7 +93,10 @@ export class QuorumSession extends Session {
     this.#drain();
   }
 
-  /** Requests get their coordinator only now, so that none waits for one that has failed. */
+  /**
+   * Sends queued requests while connections are free. A request's coordinator is chosen only here,
+   * so that no request stays queued for a coordinator that has failed.
+   */
   #drain(): void {
     while (this.current.inFlight < CONNECTIONS) {
       const mayAcquire = this.current.inFlight < CONNECTIONS - RESERVED;
@@ -116,14 +121,17 @@ export class QuorumSession extends Session {
     this.clock.after(this.retryPause(request.attempts), () => this.send(request));
   }
 
-  /** A silent coordinator has to leave time for the others. */
+  /** Returns the timeout for one attempt, short enough to leave time for another coordinator. */
   #timeoutOf({ lease, patience, attempts, timeout = Infinity }: Request): number {
     if (lease) return lease / 4;
     const count = this.coordinators.length;
     return patience && attempts < count ? patience / count : timeout;
   }
 
-  /** The connection stays taken after a short timeout, since its reply may still be of use. */
+  /**
+   * Sends one attempt. If a shortened timeout passes, the connection stays in use until the request
+   * ends, because a late reply may still be useful.
+   */
   async #send(request: Request, coordinator: Coordinator): Promise<Reply> {
     const sent = this.clock.now();
     coordinator.inFlight++;

@@ -1,27 +1,37 @@
 import { TimeoutError } from "../protocol/errors.js";
 import type { Command, Reply } from "../protocol/protocol.js";
 
-/** A withdrawal ranks like a release, but gets an attempt even after the client was closed. */
+/**
+ * Decides the order of queued requests. A withdrawal undoes an acquisition. It has the priority of
+ * a release, but still gets one attempt after the Redis client was closed.
+ */
 export type Priority = "renewal" | "release" | "withdrawal" | "acquire";
 
-/** After a single attempt, the error is the reply even if it is transient. */
+/** Whether transient errors are retried. With "single", the first error is the request's result. */
 export type Retries = "repeated" | "single";
 
-/** A command that is sent again after transient errors, until it has a reply or is given up. */
+/**
+ * A command to send, with the state of its retries. It ends with a reply, by expiry or by `cancel`.
+ */
 export class Request {
-  /** Undefined if the request was cancelled, or was found expired before an attempt. */
+  /**
+   * Resolves to the reply, or to undefined if the request is cancelled or expires before an
+   * attempt.
+   */
   readonly reply: Promise<Reply | undefined>;
-  /** For a renewal: the length of the lease that depends on it. */
+  /** Set for a renewal: the length in milliseconds of the lease that is being renewed. */
   lease: number | undefined;
-  /** Over a quorum: a shorter limit for an attempt, which leaves time for another coordinator. */
+  /**
+   * On a quorum, a shorter timeout for each attempt, which leaves time to try another coordinator.
+   */
   timeout: number | undefined;
-  /** For a release: for how long its caller waits, if that is less than the lease. */
+  /** Set for a release whose caller gives up before the lease ends: how long that caller waits. */
   patience: number | undefined;
-  /** Gets each transient error after which the request is repeated. */
+  /** Called with each transient error that leads to a retry. */
   onRetry: ((error: unknown) => void) | undefined;
-  /** Gets the replies that arrive when the request is over. */
+  /** Called with each reply that arrives after the request has ended. */
   onStrayReply: ((reply: Reply) => void) | undefined;
-  /** Over a quorum: whether closing may end an attempt that is in flight. */
+  /** On a quorum, whether closing the session may abort this request while it is in flight. */
   isExpendable = false;
   attempts = 0;
   /** The last transient error other than a timeout. */
@@ -60,7 +70,7 @@ export class Request {
   }
 }
 
-/** First in, first out. `Array.shift` copies a long array. */
+/** A FIFO queue made of two stacks, because `Array.shift` takes linear time on a long array. */
 export class Queue<T> {
   #front: T[] = [];
   #back: T[] = [];

@@ -11,14 +11,17 @@ import {
 } from "../protocol/protocol.js";
 import type { Clock } from "./clock.js";
 
-/** Longer than the renewal interval of the default lease. */
+/** An unused connection is closed after this time, which exceeds the default renewal interval. */
 const CONNECTION_IDLE = 12_000;
-/** Nodes that disagree about a slot would pass a request back and forth. */
+/** Limits redirections, since cluster nodes that disagree about a slot would redirect for ever. */
 const MAX_REDIRECTIONS = 5;
 
 interface OwnConnection {
   readonly connection: Connection;
-  /** Even a suspect connection is kept until then, to avoid a storm of connections. */
+  /**
+   * The connection is not replaced before this time even if it fails, to avoid a storm of
+   * reconnects.
+   */
   keptUntil: number;
   lastUsed: number;
   inFlight: number;
@@ -34,13 +37,14 @@ export interface RouterEvents {
 }
 
 /**
- * Sends one attempt, within the attempt timeout, and follows the primary.
+ * Chooses the connection for each attempt, applies the attempt timeout, and follows a failover.
  *
- * The Redis clients stay with a silent or demoted server, and cutting their connection would fail or
- * repeat the application's commands. So after a failure, requests bypass that connection.
+ * Redis clients stay connected to a silent or demoted server. Cutting the application's connection
+ * would fail or repeat the application's own commands. So after a failure, requests bypass that
+ * connection and use one that the package opens.
  */
 export class Router {
-  /** For each server that is bypassed, the one to ask instead. */
+  /** Maps each server whose application connection is bypassed to the server to ask instead. */
   readonly #bypasses = new Map<string, string>();
   readonly #connections = new Map<string, OwnConnection>();
 
@@ -55,8 +59,8 @@ export class Router {
   }
 
   /**
-   * Calls `onReply` or `onFailure` later, unless it throws at once. `onLateReply` gets the reply to
-   * an attempt that has timed out.
+   * Sends one attempt. It either throws at once, or later calls `onReply` or `onFailure`. If the
+   * attempt times out and its reply still arrives, that reply goes to `onLateReply`.
    */
   send(
     command: Command,
@@ -68,13 +72,15 @@ export class Router {
     const { adapter } = this;
     const server = adapter.serverOf(command[1]);
     if (!adapter.isClosed()) {
-      // A client may send a command again after a broken connection, and a write would run twice.
+      // Send guarded writes over the package's own connection where possible. The application's
+      // client may resend a command after a broken connection, and the write would run twice.
       const isOwn = command[0] === GUARD ? adapter.bypass !== "never" : adapter.bypass === "always";
       if (isOwn || this.#bypasses.has(server)) {
         this.bypass(command, onLateReply).then(onReply, onFailure);
         return;
       }
-      // Retries would pile up in the client's offline queue.
+      // Fail at once while the client is disconnected, or retries would pile up in its offline
+      // queue.
       const outage = adapter.outage();
       if (outage) throw this.#suspect(server, server, outage);
     }
@@ -89,7 +95,10 @@ export class Router {
     });
   }
 
-  /** Sends over a connection of the package's own. */
+  /**
+   * Sends a command over a connection that the package has opened, and follows cluster
+   * redirections.
+   */
   async bypass(command: Command, onLateReply?: Listener): Promise<unknown> {
     const server = this.adapter.serverOf(command[1]);
     let target = this.#bypasses.get(server) ?? server;
@@ -110,7 +119,9 @@ export class Router {
     throw new Error(`too many redirections, the last one to ${target}`);
   }
 
-  /** Returns to the application's connection. */
+  /**
+   * Closes the package's own connections, so that requests use the application's connection again.
+   */
   reset(): void {
     this.#bypasses.clear();
     for (const own of this.#connections.values()) own.connection.close();
@@ -165,7 +176,8 @@ export class Router {
     };
     void connection.broken.then(() => {
       own.isSuspect = true;
-      // Its waiters have only a second to ask again.
+      // Allow an immediate reconnect if the connection had worked. The server drops the waiters of
+      // a closed connection from the queue unless they ask again within a second.
       if (own.hasReplied) own.keptUntil = 0;
     });
     this.#connections.set(server, own);
@@ -173,7 +185,11 @@ export class Router {
     return own;
   }
 
-  /** A server may refuse a new connection while the application's still works: retry on that. */
+  /**
+   * Handles a server that refuses new connections, as after a password change. The application's
+   * connection may still work, so this ends the bypass and returns a retryable error. Returns
+   * undefined for any other failure.
+   */
   #explainRefusal(server: string, cause: unknown): Error | undefined {
     const message = messageOf(cause);
     if (this.adapter.bypass === "always") return undefined;
@@ -182,12 +198,15 @@ export class Router {
     return new Error(`cannot open another connection: ${message}`, { cause });
   }
 
-  /** Chooses where to send next after `target` has failed for a key of `server`. */
+  /**
+   * Records that a request for a key of `server` failed at `target`, and chooses where to send the
+   * next one. Returns `error` unchanged.
+   */
   #suspect(server: string, target: string, error: unknown): unknown {
     if (isDemotion(error)) this.events.onDemotion();
     const isCurrent = (this.#bypasses.get(server) ?? server) === target;
     if (isCurrent && suggestsFailover(error) && this.adapter.bypass === "after-failure") {
-      // Any other node of a cluster redirects to the present primary.
+      // In a cluster, ask any other node: it will redirect to the current primary.
       const others = this.adapter.servers().filter((other) => other !== target);
       this.#bypasses.set(server, pickRandom(others) ?? target);
     }

@@ -23,7 +23,8 @@ export class Scheduler {
   remove(lease: Scheduled, due: number): void {
     const group = this.#groups.get(due);
     if (!group?.leases.has(lease)) return;
-    // The last one goes with its group: a Set that becomes empty allocates a new table.
+    // Drop the whole group with its last lease, because emptying a Set makes V8 allocate a new
+    // table.
     if (group.leases.size > 1) {
       group.leases.delete(lease);
       return;

@@ -8,11 +8,11 @@ import { Session } from "./session.js";
 import { Subscriber } from "./subscriber.js";
 import { Transport } from "./transport.js";
 
-/** The session to a single server, the primary under Sentinel, or a cluster. */
+/** The session for a single server, a primary under Sentinel, or a cluster. */
 export class ServerSession extends Session {
   readonly adapter: Adapter;
   readonly keyCheck = new KeyCheck(this);
-  /** Whether a try was turned away by a quiet time, and nothing was granted since. */
+  /** Whether a refusal due to the server's quiet time has been logged since the last grant. */
   hasLoggedQuiet = false;
   override readonly subscriber: Subscriber;
   protected readonly pools: readonly [Router];

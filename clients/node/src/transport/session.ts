@@ -12,7 +12,10 @@ import type { Request } from "./request.js";
 import { Scheduler } from "./scheduler.js";
 import type { Subscriber } from "./subscriber.js";
 
-/** How often a session in use looks for idle connections, and for a client that closed in silence. */
+/**
+ * How often an active session closes idle connections, and checks whether the Redis client was
+ * closed without an event.
+ */
 const SWEEP_INTERVAL = 200;
 
 interface OwnConnections {
@@ -21,11 +24,13 @@ interface OwnConnections {
 }
 
 export interface Waiter {
-  /** Resolves when the server has nothing left of the waiter. */
+  /** Cancels the wait. Resolves once the waiter's requests have been undone on the server. */
   cancel(reason: unknown): Promise<void>;
 }
 
-/** What the locks of one client, or of one quorum, share. */
+/**
+ * The state that all locks of one Redis client or `Quorum` share: connections, timers and waiters.
+ */
 export abstract class Session {
   readonly scheduler: Scheduler;
   readonly subscriber: Subscriber | undefined;
@@ -44,25 +49,30 @@ export abstract class Session {
   abstract send(request: Request): Promise<Reply | undefined>;
   abstract retryPause(failures: number, longest?: number): number;
   abstract isClientClosed(): boolean;
-  /** Why the client has no connection, if it is known to have none. */
+  /**
+   * Returns the connection's error if the client is known to be disconnected, or else undefined.
+   */
   abstract outage(): unknown;
   protected abstract awaitsTls(): boolean;
 
-  /** The error of a call whose time is over, and whose attempts have shown no cause. */
+  /** Builds the error for a call that timed out without any more specific failure. */
   timeoutError(what: string, reason = "no reply from the server"): unknown {
-    // A plain port takes a handshake for the start of a command, and waits for the rest.
+    // A port without TLS reads a TLS handshake as an incomplete command, and so never answers it.
     const stalled = "no TLS handshake has finished: the port has no TLS, or the server is silent";
     return (
       this.outage() ?? new TimeoutError(`timeout ${what}: ${this.awaitsTls() ? stalled : reason}`)
     );
   }
 
-  /** The longest lease that the server is known to allow. */
+  /** Returns the server's ttl limit if a recent refusal has shown it, or else Infinity. */
   ttlLimit(now: number): number {
     return now < this.#ttlLimit.until ? this.#ttlLimit.ttl : Infinity;
   }
 
-  /** The ttl to ask for instead, if the error refuses `asked` and `atLeast` is still allowed. */
+  /**
+   * If `error` refuses the ttl `asked` as too long, remembers the server's limit. Returns that
+   * limit as the next ttl to try, unless it is below `atLeast`.
+   */
   lowerTtl(error: unknown, asked: number, atLeast: number): number | undefined {
     const ttl = allowedTtl(error, asked);
     if (ttl === undefined) return undefined;
@@ -118,7 +128,8 @@ export abstract class Session {
       this.#closeIdle(0);
     } else {
       this.subscriber?.stopIfIdle();
-      // A server with a queue takes a closed connection for the death of the waiters that last used it.
+      // Keep idle connections while calls wait in a server's queue. If the connection that a waiter
+      // last used closes, the server assumes that the waiter has died. A quorum has no such rule.
       if (this.#waiters.size === 0 || !this.subscriber) this.#closeIdle();
     }
     if (this.#waiters.size > 0 || this.subscriber?.isRunning) return;

@@ -11,10 +11,11 @@ import {
 import type { Session } from "./session.js";
 
 /**
- * Releases the attempts that ended in NOQUORUM.
+ * Releases the quorum attempts that failed with NOQUORUM.
  *
- * Their coordinator may have lost the nodes after they voted, and then cannot undo the votes. In an
- * outage every attempt ends like that, so only one release is in flight, and a failure causes a pause.
+ * The coordinator may have lost contact with the nodes after they voted, and then cannot undo their
+ * votes. During an outage every attempt fails that way. To limit the load, only one release is in
+ * flight at a time, and each failure is followed by a pause.
  */
 export class StrandedVotes {
   readonly #entries: Entry[] = [];
@@ -22,7 +23,10 @@ export class StrandedVotes {
 
   constructor(private readonly session: Session) {}
 
-  /** A full list takes no more, since the first attempts of an outage have the votes. */
+  /**
+   * Adds an attempt, unless the list is full. Older entries are kept, because the attempts at the
+   * start of an outage are the ones that reached the nodes.
+   */
   add(holder: Holder): void {
     if (this.#entries.length === MAX_ATTEMPTS) return;
     this.#entries.push({ holder, end: this.session.clock.now() + Math.min(holder.ttl, DURATION) });
@@ -36,7 +40,7 @@ export class StrandedVotes {
       const hasFailed = isWanted(session, entry) && !isFinal(await release(session, entry.holder));
       this.#entries.shift();
       if (!hasFailed) continue;
-      // The failure may be due to the key, so let the other attempts go first.
+      // Move the entry to the back, so that a failure that concerns only its key blocks no others.
       this.#entries.push(entry);
       await pause(session, MIN_PAUSE);
     }

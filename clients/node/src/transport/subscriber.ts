@@ -13,20 +13,26 @@ import {
 } from "../protocol/protocol.js";
 import type { Clock, Timer } from "./clock.js";
 
-/** How often a PING tests the subscription while somebody waits. */
+/** How often a PING tests the subscriber's connection while calls are waiting. */
 const PING_INTERVAL = 3000;
 
-/** Gets a notification, or nothing if notifications may have been lost or the channel has changed. */
+/**
+ * Called with a waiter's notification. It is called without a message if the waiter must ask again,
+ * because notifications may have been lost or the channel has changed.
+ */
 type Listener = (message?: string) => void;
 
-/** One subscription, which hands each notification to the waiter that it names. */
+/**
+ * The session's Pub/Sub subscription. It passes each notification to the waiter whose id it
+ * carries.
+ */
 export class Subscriber {
   /** Whether the last attempt to subscribe failed, so that waiters have to poll. */
   isRefused = false;
   readonly #name = `redis-lock:${randomId()}`;
   readonly #listeners = new Map<string, Listener>();
   #connection: Connection | undefined;
-  /** For the next attempt or, while there is a connection, for its pings. */
+  /** The timer for the next attempt to subscribe or, while subscribed, for the pings. */
   #timer: Timer | undefined;
   #subscribedAt: number | undefined;
   #lastUsed = 0;
@@ -38,7 +44,10 @@ export class Subscriber {
     private readonly clock: Clock,
   ) {}
 
-  /** For NOTIFY. With the suffix, the server takes a waiter that does not react for dead. */
+  /**
+   * The channel to pass to NOTIFY. Its suffix asks the server to put the grant into the message,
+   * which needs a working subscription. So the suffix is left out while subscribing fails.
+   */
   get channel(): string {
     return this.isRefused ? this.#name : this.#name + GRANT_SUFFIX;
   }
@@ -84,7 +93,7 @@ export class Subscriber {
     if (this.#listeners.size === 0 || this.adapter.isClosed()) return this.stop();
     let connection: Connection | undefined;
     try {
-      // Notifications reach every node of a cluster.
+      // Any node will do, because a cluster delivers each message to all of its nodes.
       connection = this.adapter.open(pickRandom(this.adapter.servers()) ?? PRIMARY);
       this.#connection = connection;
       const channel = this.#name + GRANT_SUFFIX;
@@ -109,7 +118,7 @@ export class Subscriber {
     const connection = this.#connection;
     if (!connection || this.#listeners.size === 0) return;
     this.clock.attempt(connection.send(["PING"])).catch((error) => {
-      // An error reply is a sign of life too.
+      // An error reply shows that the connection is alive, so only other failures count.
       if (codeOf(error) === undefined) this.#fail(connection, error);
     });
   }

@@ -6,12 +6,15 @@ import { type Priority, Queue, type Request } from "./request.js";
 import type { Router } from "./router.js";
 
 /**
- * With so many requests in flight, the next waits for others to share its write. That has a cost,
- * and the second of two callers has nobody to wait for.
+ * Writes are batched once this many requests are in flight. Batching has a cost, which does not pay
+ * off for two callers: the second has no other request to share a write with.
  */
 const GATHER_FROM = 2;
 
-/** The renewals for a server, or its other requests. */
+/**
+ * A group of requests with its own limit on those in flight. Each server has one lane for renewals,
+ * and one for all other requests.
+ */
 class Lane {
   readonly ordinary = new Queue<Request>();
   inFlight = 0;
@@ -19,7 +22,10 @@ class Lane {
   constructor(readonly urgent: Queue<Request> | RenewalQueue) {}
 }
 
-/** Bounds, orders and retries the requests of all locks. */
+/**
+ * Sends the requests of a session's locks. It limits how many are in flight, queues the rest by
+ * priority, and retries after transient errors.
+ */
 export class Transport {
   readonly #renewals = new Map<string, Lane>();
   readonly #others = new Map<string, Lane>();
@@ -32,7 +38,7 @@ export class Transport {
 
   send(request: Request): Promise<Reply | undefined> {
     const lane = this.#laneOf(request);
-    // Requests wait only while the lane is full.
+    // If the lane has room, its queues are empty, so sending at once overtakes no other request.
     if (lane.inFlight < IN_FLIGHT) this.#attempt(lane, request);
     else (request.priority === "acquire" ? lane.ordinary : lane.urgent).push(request);
     return request.reply;
@@ -50,7 +56,7 @@ export class Transport {
     return lane;
   }
 
-  /** Gives the place of an attempt that is over to the requests that wait. */
+  /** Frees the slot of a finished attempt, and sends queued requests while the lane has room. */
   #makeRoom(lane: Lane): void {
     lane.inFlight--;
     while (lane.inFlight < IN_FLIGHT) {
@@ -60,7 +66,9 @@ export class Transport {
     }
   }
 
-  /** Has listeners in place of promises, each of which would make a free lock dearer. */
+  /**
+   * Sends one attempt. It uses callbacks, because each extra promise would slow down every lock.
+   */
   #attempt(lane: Lane, request: Request): void {
     const { command, priority } = request;
     const sent = this.clock.now();
@@ -83,7 +91,8 @@ export class Transport {
       else this.router.send(command, sent, onReply, onFailure, finish);
       lane.inFlight++;
     } catch (error) {
-      // Took no place. Making room here would nest one call for each request that waits.
+      // The attempt never took a slot, so do not call `#makeRoom`, which would recurse once for
+      // each queued request.
       this.#fail(request, sent, error, isLast);
     }
   }

@@ -10,7 +10,7 @@ describe("with fake timers", () => {
 
 test("locks work with the timers and signals of jsdom", async () => {
   expect(typeof setTimeout(() => {})).toBe("number");
-  // As in the jsdom of Jest 29.
+  // Simulate the jsdom of Jest 29, which lacks this method.
   delete AbortSignal.prototype.throwIfAborted;
   const server = new MemoryServer();
   const { signal } = new AbortController();

@@ -2,10 +2,10 @@ import type { Redis } from "ioredis";
 import { acquire, type Client } from "redis-lock-client";
 import { MemoryServer } from "redis-lock-client/testing";
 
-/** Compiles only if the types of the subpath are found without `exports`. */
+/** This compiles only if TypeScript finds the types of `/testing` without reading `exports`. */
 export const inMemory: Client = new MemoryServer();
 
-/** Compiles only if a server with a client for the data has the type of that client too. */
+/** This compiles only if a MemoryServer with a data client also has that client's type. */
 export const withData = (data: Redis): Redis & MemoryServer => new MemoryServer(data);
 
 export class Subclass extends MemoryServer {}

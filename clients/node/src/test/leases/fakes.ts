@@ -1,4 +1,4 @@
-// A clock that the test moves, and a Redis client that the test answers for.
+// A fake clock that the test advances, and a fake Redis client whose replies the test supplies.
 
 import type { Adapter, Connection } from "../../adapters/adapter.js";
 import { Clock, type Timer } from "../../transport/clock.js";
@@ -59,7 +59,9 @@ export class ScriptedAdapter implements Adapter {
   constructor(
     private readonly clock: Clock,
     private readonly refusesSubscriptions: boolean,
-    /** The reply to LOCK.INFO, unless the script gives it. */
+    /**
+     * A fixed reply to LOCK.INFO. If it is missing, the script answers that command like any other.
+     */
     private readonly info?: unknown,
   ) {}
 
@@ -69,7 +71,7 @@ export class ScriptedAdapter implements Adapter {
   serverOf = () => "";
   servers = () => [""];
 
-  /** One of the coordinators that share this script. */
+  /** Returns an adapter for one coordinator of a quorum. All coordinators share this script. */
   coordinator(number: number): Adapter {
     const { keyPrefix, bypass, checkInternals, isClosed, outage, serverOf, servers } = this;
     return {

@@ -174,10 +174,13 @@ export class Script {
     this.#times.set(name, sent.time);
   }
 
-  /** The notice comes first, because asking whether the lock is held would set it off. */
+  /**
+   * Checks `told` before `held`, because asking whether the lock is held can itself trigger the
+   * notice of a loss.
+   */
   #assertHeld(held: boolean, told: boolean | undefined): void {
     if (told !== undefined) assert.equal(this.#isTold, told, `told is ${this.#isTold}`);
-    // The signal tells only of a loss before the release.
+    // The signal does not abort after a release, so check it only before one.
     if (!this.#isReleased) assert.equal(this.#lock.signal.aborted, !held, `aborted is ${held}`);
     assert.equal(this.#lock.held, held, `held is ${!held}`);
   }
