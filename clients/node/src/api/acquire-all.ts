@@ -2,7 +2,7 @@ import type { Client } from "../adapters/clients.js";
 import { LockError } from "../protocol/errors.js";
 import type { QuorumSession } from "../transport/quorum-session.js";
 import type { ServerSession } from "../transport/server-session.js";
-import { nullIfBusy } from "./acquire.js";
+import { nullIfBusy, throwIfCancelled } from "./acquire.js";
 import { HeldMultiLock } from "./held-multi-lock.js";
 import { keysOf } from "./keys.js";
 import type { MultiLock } from "./lock.js";
@@ -10,12 +10,12 @@ import { MultiAcquisition } from "./multi-acquisition.js";
 import { type AcquireAllOptions, multiSettingsOf } from "./options.js";
 import type { Quorum } from "./quorum.js";
 import { sessionOf } from "./sessions.js";
-import { onAbort, throwIfAborted } from "./signals.js";
+import { onAbort } from "./signals.js";
 import { runUnder } from "./work.js";
 
 /**
- * Like `acquire`, for several keys as one lock: all of them or none, within one `wait`.
- * Keys are acquired in the order of their bytes, so two such calls cannot deadlock.
+ * Like `acquire`, but takes several keys as one lock. The call gets all keys or none, within one
+ * `wait`. Keys are acquired in byte order, so two such calls cannot deadlock each other.
  */
 export function acquireAll(
   client: Client | Quorum,
@@ -25,7 +25,7 @@ export function acquireAll(
   return acquireAllWith(client, keys, options, Infinity);
 }
 
-/** Like `acquireAll`, but resolves to null if a key is busy. Asks once, unless it gets a `wait`. */
+/** Like `acquireAll`, but resolves to null if a key is busy. By default it does not wait. */
 export function tryAcquireAll(
   client: Client | Quorum,
   keys: readonly string[],
@@ -64,8 +64,8 @@ export async function acquireAllIn(
   const { signal } = options;
   const deadline = session.clock.now() + settings.wait;
   for (;;) {
-    throwIfAborted(signal);
-    const acquisition = new MultiAcquisition(session, settings, deadline);
+    throwIfCancelled(ordered[0] as string, signal);
+    const acquisition = new MultiAcquisition(session, settings, deadline, signal);
     const stopListening = signal && onAbort(signal, () => acquisition.cancel(signal.reason));
     try {
       return new HeldMultiLock(await acquisition.run(ordered), settings.failoverTimeout);
@@ -75,7 +75,8 @@ export async function acquireAllIn(
     } finally {
       if (stopListening) stopListening();
     }
-    // A new default owner: the server may still have a key of the old one, and see a deadlock.
+    // Start over with a new default owner. The old owner may still hold a key on the server, which
+    // would refuse the next request as a deadlock.
     settings = multiSettingsOf(options, defaultWait);
   }
 }

@@ -8,13 +8,18 @@ import { type Ask, type LockState, LockTable } from "./lock-table.js";
 const MAX_KEEP = 60_000;
 const MAX_OWNER_BYTES = 512;
 const MAX_LIMIT = 2 ** 32 - 1;
+const MAX_PERMITS = 1000;
 const MAX_GRANTS_SHOWN = 100;
 
-/** Answers the package's requests from a table in memory, in place of a client and its server. */
+/**
+ * An adapter that answers requests from an in-memory table, in place of a Redis client and server.
+ */
 export class MemoryAdapter implements Adapter {
   readonly keyPrefix = "";
   readonly bypass = "never";
-  /** A notification names the request alone, so the waiter asks again and claims its grant. */
+  /**
+   * The locks. Their notifications carry only the request id, so a waiter asks again for its token.
+   */
   readonly table = new LockTable((id) => this.#subscriber?.(id));
   isReachable = true;
   /** The client that runs guarded writes, if the test has given one. */
@@ -69,7 +74,10 @@ export class MemoryAdapter implements Adapter {
     };
   }
 
-  /** While somebody waits for a key, hands it over as soon as a lease or a place expires. */
+  /**
+   * If `key` has waiters, sets a timer to hand the lock over when the next lease or queue entry
+   * expires.
+   */
   watchExpiry(key: string): void {
     this.#expiries.get(key)?.cancel();
     this.#expiries.delete(key);
@@ -100,7 +108,9 @@ export class MemoryAdapter implements Adapter {
   }
 }
 
-/** Has the code of an error reply, so that the package does not try again. */
+/**
+ * Builds the error for an unsupported command. It starts with `ERR`, so the package does not retry.
+ */
 export function unsupported(command: string): Error {
   return new Error(
     `ERR MemoryServer does not run ${command}: it has locks only, and no guarded writes, ` +
@@ -112,16 +122,26 @@ function askOf([owner = "", ttl, ...options]: string[]): Ask {
   const valueAfter = (name: string) =>
     options.includes(name) ? options[options.indexOf(name) + 1] : undefined;
   const isShared = options.includes("SHARED");
-  const permits = valueAfter("LIMIT");
+  const size = valueAfter("LIMIT");
   const keep = options.includes("QUEUE") ? Number(valueAfter("QUEUE")) : undefined;
   if (owner === "" || Buffer.byteLength(owner) > MAX_OWNER_BYTES) {
     throw new Error(`ERR owner must be 1 to ${MAX_OWNER_BYTES} bytes long`);
   }
   if (owner === "*") throw new Error("ERR REQID needs an owner of yours, not '*'");
-  if (isShared && permits) throw new Error("ERR SHARED and LIMIT can't be given together");
+  if (isShared && size) throw new Error("ERR SHARED and LIMIT can't be given together");
   if (keep && keep > MAX_KEEP) throw new Error("ERR QUEUE is longer than lock.max-keep allows");
-  const limit = permits ? positive("LIMIT", permits, MAX_LIMIT) : isShared ? Infinity : undefined;
-  return { id: valueAfter("REQID") ?? "", owner, ttl: positive("ttl", ttl), limit, keep };
+  const limit = size ? positive("LIMIT", size, MAX_LIMIT) : isShared ? Infinity : undefined;
+  const permits = permitsOf(valueAfter("PERMITS"), size);
+  return { id: valueAfter("REQID") ?? "", owner, ttl: positive("ttl", ttl), limit, permits, keep };
+}
+
+function permitsOf(word: string | undefined, limit: string | undefined): number {
+  if (word === undefined) return 1;
+  const permits = positive("PERMITS", word);
+  if (permits > MAX_PERMITS) throw new Error(`ERR PERMITS is greater than ${MAX_PERMITS}`);
+  if (limit === undefined) throw new Error("ERR PERMITS needs LIMIT");
+  if (permits > Number(limit)) throw new Error("ERR PERMITS is greater than LIMIT");
+  return permits;
 }
 
 function positive(name: string, word: string | undefined, max = Number.MAX_SAFE_INTEGER): number {

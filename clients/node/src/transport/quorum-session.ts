@@ -1,5 +1,4 @@
 import type { Adapter } from "../adapters/adapter.js";
-import { warn } from "../protocol/errors.js";
 import {
   ATTEMPT_TIMEOUT,
   backoff,
@@ -12,33 +11,33 @@ import { AbandonedAttempts } from "./abandoned.js";
 import type { Clock } from "./clock.js";
 import { Coordinator } from "./coordinator.js";
 import type { LocalQueue } from "./local-queue.js";
+import { RenewalQueue } from "./renewal-queue.js";
 import { Queue, type Request } from "./request.js";
 import { Session } from "./session.js";
 import { StrandedVotes } from "./stranded.js";
 
-/** Per coordinator, for the requests that do not wait for a lock. */
+/** The most connections per coordinator, not counting those for probes and blocking requests. */
 const CONNECTIONS = 64;
-/** Acquisitions leave these to the locks that are held. */
+/** How many of those connections are reserved for renewals and releases. */
 const RESERVED = 16;
 const MIN_TIMEOUT = 100;
 
-interface Queued {
-  readonly request: Request;
-  readonly since: number;
-}
-
-/** Gets each request to a coordinator, and moves to the next when one fails. */
+/**
+ * The session of a `Quorum`. It sends requests to one coordinator, and moves on if that one fails.
+ */
 export class QuorumSession extends Session {
   readonly coordinators: readonly Coordinator[];
   readonly queues = new Map<string, LocalQueue>();
   readonly abandoned = new AbandonedAttempts(this);
   readonly stranded = new StrandedVotes(this);
   protected readonly pools: readonly Coordinator[];
-  readonly #renewals = new Queue<Queued>();
-  readonly #releases = new Queue<Queued>();
-  readonly #acquisitions = new Queue<Queued>();
+  readonly #renewals = new RenewalQueue(
+    this.clock,
+    `one of ${CONNECTIONS} connections to the coordinator`,
+  );
+  readonly #releases = new Queue<Request>();
+  readonly #acquisitions = new Queue<Request>();
   #current = 0;
-  #isBehind = false;
 
   constructor(adapters: readonly Adapter[], clock: Clock) {
     super(clock);
@@ -72,10 +71,9 @@ export class QuorumSession extends Session {
   }
 
   send(request: Request): Promise<Reply | undefined> {
-    const queued = { request, since: this.clock.now() };
-    if (request.priority === "renewal") this.#renewals.push(queued);
-    else if (request.priority === "acquire") this.#acquisitions.push(queued);
-    else this.#releases.push(queued);
+    if (request.priority === "renewal") this.#renewals.push(request);
+    else if (request.priority === "acquire") this.#acquisitions.push(request);
+    else this.#releases.push(request);
     this.#drain();
     return request.reply;
   }
@@ -95,7 +93,10 @@ export class QuorumSession extends Session {
     this.#drain();
   }
 
-  /** Requests get their coordinator only now, so that none waits for one that has failed. */
+  /**
+   * Sends queued requests while connections are free. A request's coordinator is chosen only here,
+   * so that no request stays queued for a coordinator that has failed.
+   */
   #drain(): void {
     while (this.current.inFlight < CONNECTIONS) {
       const mayAcquire = this.current.inFlight < CONNECTIONS - RESERVED;
@@ -104,20 +105,8 @@ export class QuorumSession extends Session {
         this.#releases.shift() ??
         (mayAcquire ? this.#acquisitions.shift() : undefined);
       if (!next) return;
-      const now = this.clock.now();
-      if (next.request.lease) this.#noteWait(now - next.since, next.request.lease);
-      if (next.request.isWanted(now)) void this.#attempt(next.request, this.current);
+      if (next.isWanted(this.clock.now())) void this.#attempt(next, this.current);
     }
-  }
-
-  #noteWait(waited: number, ttl: number): void {
-    if (waited < 1) this.#isBehind = false;
-    if (waited <= ttl / 6 || this.#isBehind) return;
-    this.#isBehind = true;
-    warn(
-      `renewals are falling behind, locks may be lost: one waited ${Math.round(waited)} ms for one ` +
-        `of ${CONNECTIONS} connections to the coordinator. Hold fewer locks, or raise their ttl`,
-    );
   }
 
   async #attempt(request: Request, coordinator: Coordinator): Promise<void> {
@@ -132,20 +121,24 @@ export class QuorumSession extends Session {
     this.clock.after(this.retryPause(request.attempts), () => this.send(request));
   }
 
-  /** A silent coordinator has to leave time for the others. */
+  /** Returns the timeout for one attempt, short enough to leave time for another coordinator. */
   #timeoutOf({ lease, patience, attempts, timeout = Infinity }: Request): number {
     if (lease) return lease / 4;
     const count = this.coordinators.length;
     return patience && attempts < count ? patience / count : timeout;
   }
 
-  /** The connection stays taken after a short timeout, since its reply may still be of use. */
+  /**
+   * Sends one attempt. If a shortened timeout passes, the connection stays in use until the request
+   * ends, because a late reply may still be useful.
+   */
   async #send(request: Request, coordinator: Coordinator): Promise<Reply> {
     const sent = this.clock.now();
     coordinator.inFlight++;
     const { command, priority, isExpendable } = request;
     const reply = coordinator.send(command, priority === "withdrawal", isExpendable);
-    const free = () => {
+    const free = ({ error }: Reply) => {
+      if (!error) this.#renewals.noteReply();
       coordinator.inFlight--;
       this.#drain();
     };
