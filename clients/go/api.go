@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -19,7 +20,9 @@ const Version = "0.1.6"
 
 // Locks acquires locks over one client or quorum. It is safe for concurrent use.
 type Locks struct {
-	session *session
+	session    *session
+	sessionUse *sessionUse // Keeps the session shared for as long as these Locks are reachable.
+	listeners  eventListeners
 
 	mu       sync.Mutex
 	isClosed bool
@@ -36,7 +39,7 @@ type call struct {
 // somebody waits.
 func New(client redis.UniversalClient) *Locks {
 	l := &Locks{calls: map[*call]struct{}{}}
-	l.session = sharedSession(client, l)
+	l.session, l.sessionUse = sharedSession(client)
 	return l
 }
 
@@ -67,12 +70,15 @@ func (l *Locks) Acquire(ctx context.Context, key string, options ...Option) (*Lo
 	if err != nil {
 		return nil, err
 	}
+	began := time.Now()
 	t, _, err := l.acquire(ctx, settings)
 	if err != nil {
+		l.reportFailure(ctx, key, began, err)
 		return nil, err
 	}
 	lock := newLock(ctx, l, *t)
 	lock.failoverTimeout = settings.failoverTimeout
+	lock.reportGrant(ctx, began)
 	return lock, nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"time"
 )
 
 // The format that all packages share: where, lease, key, owner, token, ttl, minimum hold and cap.
@@ -24,6 +25,8 @@ func (l *Lock) Export(ctx context.Context) (string, error) {
 	if l.lease.term.maxHold > 0 {
 		return "", fmt.Errorf("redislock: %w: a lock with HoldAtMost cannot be exported", errors.ErrUnsupported)
 	}
+	l.reporter.beginCall()
+	defer l.reporter.endCall(ctx)
 	t, err := l.lease.export(ctx)
 	if err != nil {
 		return "", err
@@ -47,13 +50,20 @@ func (l *Locks) Resume(ctx context.Context, handle string) (*Lock, error) {
 		return nil, errors.New("redislock: the handle is for a quorum")
 	case !isQuorum && l.session.isQuorum():
 		return nil, errors.New("redislock: the handle is not for a quorum")
-	case isClosed:
-		return nil, ErrClosed
 	}
-	if err := l.session.restart(ctx, &t, callTimeout); err != nil {
+	began := time.Now()
+	if isClosed {
+		err = ErrClosed
+	} else {
+		err = l.session.restart(ctx, &t, callTimeout)
+	}
+	if err != nil {
+		l.reportFailure(ctx, t.key, began, err)
 		return nil, err
 	}
-	return newLock(ctx, l, t), nil
+	lock := newLock(ctx, l, t)
+	lock.reportGrant(ctx, began)
+	return lock, nil
 }
 
 func formatHandle(t term, isQuorum bool) string {

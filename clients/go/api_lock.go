@@ -19,10 +19,14 @@ type Lock struct {
 	hasLeft atomic.Bool                     // This hold has ended, and others went on.
 
 	failoverTimeout time.Duration // Zero if it is not set.
+	reporter        *holdReporter // Shared by all holds of the lease. Nil if there were no listeners at the grant.
 }
 
+// newLock starts the lease of a grant. The caller must call [Lock.reportGrant] next.
 func newLock(ctx context.Context, locks *Locks, t term) *Lock {
-	return newHold(locks, newLease(ctx, locks.session, t))
+	l := newHold(locks, newLease(ctx, locks.session, t))
+	l.reporter = newHoldReporter(&locks.listeners, l.lease)
+	return l
 }
 
 func newHold(locks *Locks, lease *lease) *Lock {
@@ -53,7 +57,7 @@ func (l *Lock) Reenter() (*Lock, error) {
 		return nil, ErrLost
 	}
 	inner := newHold(l.locks, l.lease)
-	inner.failoverTimeout = l.failoverTimeout
+	inner.failoverTimeout, inner.reporter = l.failoverTimeout, l.reporter
 	return inner, nil
 }
 
@@ -78,6 +82,12 @@ func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
 // cannot be reached, Release tries again until the lease, ctx or a [FailoverTimeout] ends, and in the background
 // after that.
 func (l *Lock) Release(ctx context.Context) error {
+	l.reporter.beginCall()
+	defer l.reporter.endCall(ctx)
+	return l.release(ctx)
+}
+
+func (l *Lock) release(ctx context.Context) error {
 	defer l.endWork(errReleased) // A later loss is of no concern to the work.
 	began, wasHeld, wasCancelled := time.Now(), l.Held(), ctx.Err() != nil
 	isLast, err := l.leave()
@@ -98,7 +108,9 @@ func (l *Lock) Release(ctx context.Context) error {
 	outcome := l.lease.state()
 	switch outcome {
 	case nil:
-		return withCause(cmp.Or(ctx.Err(), errNoReply), l.lease.lastFailure())
+		err := withCause(cmp.Or(ctx.Err(), errNoReply), l.lease.lastFailure())
+		l.reporter.record(OutcomeAbandoned, err)
+		return err
 	case errReleased:
 		return nil
 	case ErrLost:

@@ -88,11 +88,16 @@ func (m *MultiLock) LossCause() (cause error) {
 
 // Release is [Lock.Release] for all keys, side by side. It returns [ErrLost] if any was lost.
 func (m *MultiLock) Release(ctx context.Context) (err error) {
+	deliverHoldEventsAfter(ctx, m.taken(), func() { err = m.release(ctx) })
+	return err
+}
+
+func (m *MultiLock) release(ctx context.Context) (err error) {
 	defer m.endWork(errReleased)
 	locks := m.taken()
 	outcomes := make(chan error, len(locks))
 	for _, lock := range locks {
-		go func() { outcomes <- lock.Release(ctx) }()
+		go func() { outcomes <- lock.release(ctx) }()
 	}
 	for range locks {
 		if failure := <-outcomes; failure == ErrLost {

@@ -20,6 +20,7 @@ func (l *Locks) acquireRound(ctx context.Context, keys []string, s settings, dea
 	c := &call{func(cause error) { cancel(cause); shut() }, make(chan struct{})}
 	if !l.begin(c) {
 		m.endWork(ErrClosed)
+		l.reportFailure(ctx, keys[0], time.Now(), ErrClosed)
 		return nil, ErrClosed
 	}
 	defer l.end(c)
@@ -63,7 +64,7 @@ func (l *Locks) acquireRound(ctx context.Context, keys []string, s settings, dea
 		}
 	}
 	m.endWork(errReleased)
-	m.awaitRelease(context.Background(), patience)
+	deliverHoldEventsAfter(ctx, m.taken(), func() { m.awaitRelease(context.Background(), patience) })
 	return nil, err
 }
 
@@ -74,13 +75,16 @@ func (l *Locks) acquireEach(
 		if s.wait < forever {
 			s.wait = max(time.Until(deadline), 0)
 		}
+		began := time.Now()
 		t, withdrawn, err := l.acquire(ctx, s)
 		if err != nil {
+			l.reportFailure(ctx, s.key, began, err)
 			return withdrawn, err
 		}
 		lock := newLock(context.WithoutCancel(ctx), l, *t)
 		lock.failoverTimeout = s.failoverTimeout
 		m.add(lock)
+		lock.reportGrant(ctx, began)
 	}
 	return nil, nil
 }

@@ -42,6 +42,14 @@ type lease struct {
 	onLoss     func() // Must not block.
 	loss       error  // Set with ErrLost, which it wraps. Says why.
 	logLoss    func() // Set with ErrLost. Logs once.
+
+	onEnd func(leaseEnd) // Called with mu held when outcome is set, so it must not block.
+}
+
+// A leaseEnd says how a lease has ended. Its errors are the lease's fields of the same names.
+type leaseEnd struct {
+	outcome, loss error
+	isExported    bool
 }
 
 func newLease(ctx context.Context, s *session, t term) *lease {
@@ -126,6 +134,23 @@ func (l *lease) whenLost(tell func()) {
 	}
 }
 
+// whenEnded calls tell when the lease ends, or at once if it has ended. tell runs with l.mu held, and must not block.
+func (l *lease) whenEnded(tell func(leaseEnd)) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.onEnd = tell; l.outcome != nil {
+		l.tellEnd()
+	}
+}
+
+// tellEnd calls onEnd, if it is set. The caller must hold l.mu.
+func (l *lease) tellEnd() {
+	if l.onEnd != nil {
+		// An export also ends the lease with errReleased, but unlike a release it leaves holds above zero.
+		l.onEnd(leaseEnd{outcome: l.outcome, loss: l.loss, isExported: l.outcome == errReleased && l.holds > 0})
+	}
+}
+
 // enter adds a hold, and reports whether it could.
 func (l *lease) enter() bool {
 	l.mu.Lock()
@@ -204,4 +229,5 @@ func (l *lease) finish(outcome error) {
 	l.stopRenewals()
 	l.endWork(outcome)
 	close(l.ended)
+	l.tellEnd()
 }

@@ -58,8 +58,21 @@ type request struct {
 	Seed  uint64
 	MS    int
 	Pause int
-	Does  []string
+	Does  words
 	Busy  string
+
+	Listener int
+}
+
+// words decodes a JSON list of strings, or a single string.
+type words []string
+
+func (w *words) UnmarshalJSON(text []byte) error {
+	if text[0] == '"' {
+		*w = words{""}
+		return json.Unmarshal(text, &(*w)[0])
+	}
+	return json.Unmarshal(text, (*[]string)(w))
 }
 
 type answer map[string]any
@@ -166,6 +179,14 @@ func (r request) perform(ctx context.Context) answer {
 		return outcome(nil)
 	case "held_keys":
 		return answer{"keys": memory().HeldKeys()}
+	case "observe":
+		r.observe()
+		return outcome(nil)
+	case "events":
+		return answer{"events": r.observer().recorded()}
+	case "unobserve":
+		r.observer().remove()
+		return outcome(nil)
 	case "run":
 		return r.run(ctx)
 	case "churn":
