@@ -116,7 +116,7 @@ func (l *lease) attempt(ctx context.Context, r renewal) error {
 		return err
 	}
 	token := &countedToken{value: t.token}
-	reply := l.session.attempt(ctx, renewing, t.ttl, t.renew(token, length))
+	reply := l.session.attemptRenewal(ctx, t.ttl, t.renew(token, length))
 
 	l.mu.Lock()
 	defer l.mu.Unlock()

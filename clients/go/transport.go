@@ -26,8 +26,11 @@ type request struct {
 	priority priority
 	done     func(result) // Called once, unless the request is dropped. Must not block.
 
-	server *server
-	place  *list.Element // Nil once the request has left the queue.
+	ttl time.Duration // The TTL of the lock if the request is a renewal, and otherwise zero.
+
+	server       *server
+	place        *list.Element // Nil once the request has left the queue.
+	stopWatching func()        // Ends the pace monitor's watch. Nil unless the request is a renewal that had to wait.
 }
 
 // A server has the requests for one node, so that a silent node holds back no other.
@@ -38,6 +41,7 @@ type server struct {
 	isPrompt bool // The last attempt had a prompt reply.
 	failed   bool // The last attempt did not reach a primary.
 	outage   outage
+	pace     paceMonitor
 	cause    error // The client's last error, if no reply has come since.
 	replies  int
 
@@ -79,14 +83,23 @@ func newTransport(adapter adapter, recovered func()) *transport {
 
 // send makes one attempt. It returns errNoReply as soon as ctx ends.
 func (t *transport) send(ctx context.Context, p priority, c command) result {
+	return t.sendRequest(&request{ctx: ctx, command: c, priority: p})
+}
+
+// sendRenewal is like send, and also logs a warning if the renewal waits too long for a connection.
+func (t *transport) sendRenewal(ctx context.Context, ttl time.Duration, c command) result {
+	return t.sendRequest(&request{ctx: ctx, command: c, priority: renewing, ttl: ttl})
+}
+
+func (t *transport) sendRequest(r *request) result {
 	done := make(chan result, 1)
-	r := &request{ctx: ctx, command: c, priority: p, done: func(r result) { done <- r }}
+	r.done = func(r result) { done <- r }
 	began := time.Now()
 	t.submit(r)
 	select {
 	case result := <-done:
 		return result
-	case <-ctx.Done():
+	case <-r.ctx.Done():
 		if t.drop(r) {
 			return result{err: errNoReply}
 		}
@@ -108,9 +121,17 @@ func (t *transport) drop(r *request) bool {
 	if r.place == nil {
 		return false
 	}
-	r.server.queues[r.priority].Remove(r.place)
-	r.place = nil
+	r.dequeue()
 	return true
+}
+
+// dequeue removes a waiting request from its queue. The caller must hold the transport's mutex.
+func (r *request) dequeue() {
+	r.server.queues[r.priority].Remove(r.place)
+	if r.stopWatching != nil {
+		r.stopWatching()
+	}
+	r.place, r.stopWatching = nil, nil
 }
 
 // cause returns why the server of a key is out of reach, or nil if the client has not said.
@@ -165,6 +186,9 @@ func (t *transport) enqueue(r *request) {
 	r.server = t.serverOf(r.command.key())
 	r.place = r.server.queues[r.priority].PushBack(r)
 	t.dispatch(r.server)
+	if r.place != nil && r.ttl > 0 {
+		r.stopWatching = r.server.pace.watch(r.ttl)
+	}
 }
 
 // dispatch starts a batch on each free connection. It needs t.mu.
@@ -193,8 +217,8 @@ func (t *transport) dispatch(s *server) {
 // take moves requests from a queue to a batch, until the batch has the given size.
 func (s *server) take(batch []*request, p priority, size int) []*request {
 	for queue := &s.queues[p]; queue.Len() > 0 && len(batch) < size; {
-		r := queue.Remove(queue.Front()).(*request)
-		r.place = nil
+		r := queue.Front().Value.(*request)
+		r.dequeue()
 		batch = append(batch, r)
 	}
 	return batch
@@ -238,6 +262,7 @@ func (t *transport) run(s *server, batch []*request, isMixed bool) {
 		}
 	}
 
+	s.pace.observe(sent, results[len(results)-1].err)
 	t.mu.Lock()
 	t.observe(s, results[len(results)-1].err)
 	s.isPrompt = !s.failed && time.Since(sent) < promptReply

@@ -3,8 +3,6 @@ package redislock
 import (
 	"context"
 	"errors"
-	"fmt"
-	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,12 +19,12 @@ type quorum struct {
 	coordinators []*coordinator
 	current      atomic.Pointer[coordinator]
 	outage       outage
+	pace         paceMonitor
 	releaser     *releaser
 	stranded     *strandedVotes
 
-	mu          sync.Mutex
-	queues      map[string]*localQueue
-	behindUntil time.Time // A ttl after the last late renewal. Until then, another one is no news.
+	mu     sync.Mutex
+	queues map[string]*localQueue
 }
 
 func newQuorum(dialers []dialer) *quorum {
@@ -47,7 +45,12 @@ func newQuorum(dialers []dialer) *quorum {
 // send waits for room, and makes one attempt on the current coordinator. For a renewal, ttl is that of its lock.
 func (q *quorum) send(ctx context.Context, p priority, limit, ttl time.Duration, c command) result {
 	limit = min(max(limit, minQuorumTimeout), attemptTimeout)
-	for began := time.Now(); ; {
+	stopWatching := func() {}
+	if p == renewing {
+		stopWatching = q.pace.watch(ttl)
+	}
+	defer stopWatching()
+	for {
 		to := q.current.Load()
 		leave := to.enter(ctx, p, limit)
 		if leave == nil {
@@ -59,25 +62,9 @@ func (q *quorum) send(ctx context.Context, p priority, limit, ttl time.Duration,
 			continue
 		}
 		defer leave()
-		if p == renewing {
-			q.noteRenewal(time.Since(began), ttl)
-		}
+		stopWatching()
 		return q.sendTo(ctx, to, limit, c)
 	}
-}
-
-// noteRenewal warns when a renewal has waited for a connection for half of the time between two.
-func (q *quorum) noteRenewal(waited, ttl time.Duration) {
-	if waited <= ttl/6 {
-		return
-	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if time.Now().After(q.behindUntil) {
-		go slog.Warn(fmt.Sprintf("redislock: renewals are falling behind, locks may be lost: one waited %v for a "+
-			"connection to the coordinator. Hold fewer locks, or raise their TTL", waited.Round(time.Millisecond)))
-	}
-	q.behindUntil = time.Now().Add(ttl)
 }
 
 // probe inspects a lock through one coordinator. A failure also fails the probes that wait behind it, which would
@@ -111,6 +98,7 @@ func (q *quorum) sendTo(ctx context.Context, to *coordinator, limit time.Duratio
 		r.err = errStateUnknown
 	}
 	q.observe(ctx, to, r)
+	q.pace.observe(r.sent, r.err)
 	return r
 }
 

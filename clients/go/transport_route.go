@@ -31,6 +31,14 @@ func (r route) attempt(ctx context.Context, p priority, available time.Duration,
 	return r.transport.send(ctx, p, c)
 }
 
+// attemptRenewal is like attempt for the renewal of a held lock. It logs a warning if renewals are falling behind.
+func (r route) attemptRenewal(ctx context.Context, ttl time.Duration, c command) result {
+	if r.isQuorum() {
+		return r.attempt(ctx, renewing, ttl, c)
+	}
+	return r.transport.sendRenewal(ctx, ttl, c)
+}
+
 // decodeRenewal returns the validity of a renewal, or 0 if the lock is lost.
 func (r route) decodeRenewal(reply result, length time.Duration) (time.Duration, error) {
 	if validity, _ := reply.value.(int64); r.isQuorum() && validity > 0 {
