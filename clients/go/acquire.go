@@ -11,6 +11,7 @@ type settings struct {
 	wait, keep      time.Duration
 	failoverTimeout time.Duration // Zero if it is not set.
 	mode            []any         // The arguments that share the lock.
+	limit, permits  int           // The values of the options Limit and Permits. The limit is zero if it is not set.
 }
 
 // grace returns for how long a failing request is repeated after the wait.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 )
 
@@ -15,9 +16,12 @@ var ownerPrefix = func() string {
 func newSettings(key string, options []Option) (settings, error) {
 	owner := ownerPrefix + randomID()
 	s := settings{holder: holder{key: key, owner: owner, ttl: 30 * time.Second, followsLimit: true}}
-	s.wait, s.keep = forever, 10*time.Second
+	s.wait, s.keep, s.permits = forever, 10*time.Second, 1
 	for _, option := range options {
 		option(&s)
+	}
+	if err := s.addPermits(); err != nil {
+		return s, err
 	}
 	switch {
 	case s.ttl < time.Millisecond:
@@ -41,6 +45,24 @@ func newSettings(key string, options []Option) (settings, error) {
 	}
 	s.ttl, s.minHold = s.ttl.Truncate(time.Millisecond), s.minHold.Truncate(time.Millisecond)
 	return s, nil
+}
+
+// addPermits checks the number of permits, and puts it after the limit in the request. A request for one permit leaves
+// the option out, so that it also works with modules before 0.1.7.
+func (s *settings) addPermits() error {
+	limitAt := slices.Index(s.mode, "LIMIT")
+	switch {
+	case s.permits == 1:
+		return nil
+	case s.permits < 1:
+		return fmt.Errorf("redislock: Permits must ask for 1 or more permits, not %d", s.permits)
+	case limitAt < 0:
+		return fmt.Errorf("redislock: Permits(%d) needs a Limit: only a semaphore has several permits", s.permits)
+	case s.permits > s.limit:
+		return fmt.Errorf("redislock: Permits must not exceed the Limit of %d permits, but is %d", s.limit, s.permits)
+	}
+	s.mode = slices.Insert(s.mode, limitAt+2, "PERMITS", any(s.permits))
+	return nil
 }
 
 // An Option changes how Acquire asks for a lock.
@@ -101,5 +123,11 @@ func Shared() Option {
 
 // Limit sets how many can hold the lock at once, as with a semaphore. Use the same number everywhere.
 func Limit(n int) Option {
-	return func(s *settings) { s.mode = append(s.mode, "LIMIT", n) }
+	return func(s *settings) { s.mode, s.limit = append(s.mode, "LIMIT", n), n }
+}
+
+// Permits takes n permits of a semaphore at once, all or none, under one token and lease. The default is 1. More than
+// one permit needs a [Limit] of at least n, and module 0.1.7 or later. The server allows up to 1,000.
+func Permits(n int) Option {
+	return func(s *settings) { s.permits = n }
 }

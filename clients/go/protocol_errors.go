@@ -133,6 +133,8 @@ func explain(err error) error {
 		return fmt.Errorf("%w: %w", ErrQueueFull, err)
 	case code == "ERR" && strings.Contains(err.Error(), "unknown command 'LOCK.Q"):
 		return fmt.Errorf("redislock: the redis-lock module is not loaded: a coordinator needs libredis_quorum.so: %w", err)
+	case code == "ERR" && strings.Contains(err.Error(), "unknown option 'PERMITS'"):
+		return fmt.Errorf("redislock: to take several permits, upgrade the redis-lock module to 0.1.7 or later: %w", err)
 	case isUnknownCommand(err):
 		return fmt.Errorf("redislock: the redis-lock module is not loaded: %w", err)
 	}

@@ -1,6 +1,7 @@
 package redislocktest
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"strconv"
@@ -12,6 +13,9 @@ import (
 
 // maxKeep is the default of the server's lock.max-keep.
 const maxKeep = time.Minute
+
+// maxPermits is the most permits that the server grants to one request.
+const maxPermits = 1000
 
 // An errorReply is what go-redis makes of an error from the server.
 type errorReply string
@@ -51,7 +55,7 @@ func execute(t *table, c *command, request []any) (any, error) {
 		switch name := strings.ToUpper(rest[0]); name {
 		case "SHARED":
 			o[name] = "yes"
-		case "REQID", "QUEUE", "NOTIFY", "LIMIT", "TOKEN":
+		case "REQID", "QUEUE", "NOTIFY", "LIMIT", "PERMITS", "TOKEN":
 			if rest = rest[1:]; len(rest) == 0 {
 				return nil, errorReply("ERR option " + name + " needs a value")
 			}
@@ -84,7 +88,7 @@ func isTTL(word string) bool { return number(word) >= 1 && number(word) < 1<<53 
 func acquire(t *table, args []string, o options) (any, error) {
 	r := &request{
 		key: args[0], owner: args[1], ttl: duration(args[2]), id: o["REQID"], channel: o["NOTIFY"],
-		isShared: o["SHARED"] != "" || o["LIMIT"] != "", limit: number(o["LIMIT"]),
+		isShared: o["SHARED"] != "" || o["LIMIT"] != "", limit: number(o["LIMIT"]), permits: number(cmp.Or(o["PERMITS"], "1")),
 		keep: duration(o["QUEUE"]), isLast: o["QUEUE"] == "0",
 	}
 	switch {
@@ -98,6 +102,10 @@ func acquire(t *table, args []string, o options) (any, error) {
 		return nil, errorReply("ERR SHARED and LIMIT can't be given together")
 	case o["LIMIT"] != "" && (r.limit < 1 || r.limit > math.MaxUint32):
 		return nil, errorReply("ERR limit must be positive, and below 2^32")
+	case o["PERMITS"] != "" && o["LIMIT"] == "":
+		return nil, errorReply("ERR PERMITS needs LIMIT")
+	case o["PERMITS"] != "" && (r.permits < 1 || r.permits > min(r.limit, maxPermits)):
+		return nil, errorReply("ERR permits must be 1 to 1000, and at most the limit")
 	case !isTTL(args[2]):
 		return nil, errTTL
 	case r.keep > maxKeep:

@@ -11,6 +11,7 @@ type request struct {
 	ttl, keep               time.Duration // A keep of 0 asks for no place.
 	isShared                bool
 	limit                   int64 // Zero: none.
+	permits                 int64 // How much of the limit the request takes.
 	isLast                  bool  // It gives up the place.
 	expires                 time.Time
 }
@@ -37,7 +38,14 @@ func (l *lock) holdOf(owner string) *hold {
 
 func (l *lock) admits(r *request) bool {
 	return len(l.holds) == 0 ||
-		r.isShared && l.holds[0].isShared && l.holdOf(r.owner) == nil && (r.limit == 0 || int64(len(l.holds)) < r.limit)
+		r.isShared && l.holds[0].isShared && l.holdOf(r.owner) == nil && (r.limit == 0 || l.permitsInUse()+r.permits <= r.limit)
+}
+
+func (l *lock) permitsInUse() (sum int64) {
+	for _, h := range l.holds {
+		sum += h.permits
+	}
+	return sum
 }
 
 // placesOf counts the requests of an owner in the queue.

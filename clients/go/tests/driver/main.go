@@ -36,6 +36,7 @@ type request struct {
 	Keep    *int
 	Shared  bool
 	Limit   *int
+	Permits *int
 	Acquire int
 	Lock    int
 
@@ -262,6 +263,9 @@ func (r request) options() (options []redislock.Option) {
 	}
 	if r.Limit != nil {
 		options = append(options, redislock.Limit(*r.Limit))
+	}
+	if r.Permits != nil {
+		options = append(options, redislock.Permits(*r.Permits))
 	}
 	return options
 }
