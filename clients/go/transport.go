@@ -112,6 +112,9 @@ func (t *transport) submit(r *request) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.enqueue(r)
+	if r.place != nil && r.ttl > 0 {
+		r.stopWatching = r.server.pace.watch(r.ttl)
+	}
 }
 
 // drop removes a request that was not sent yet, and reports whether it did.
@@ -121,17 +124,17 @@ func (t *transport) drop(r *request) bool {
 	if r.place == nil {
 		return false
 	}
-	r.dequeue()
+	r.server.queues[r.priority].Remove(r.place)
+	r.place = nil
+	r.endWait()
 	return true
 }
 
-// dequeue removes a waiting request from its queue. The caller must hold the transport's mutex.
-func (r *request) dequeue() {
-	r.server.queues[r.priority].Remove(r.place)
+// endWait tells the pace monitor that the request no longer waits for a connection.
+func (r *request) endWait() {
 	if r.stopWatching != nil {
 		r.stopWatching()
 	}
-	r.place, r.stopWatching = nil, nil
 }
 
 // cause returns why the server of a key is out of reach, or nil if the client has not said.
@@ -186,9 +189,6 @@ func (t *transport) enqueue(r *request) {
 	r.server = t.serverOf(r.command.key())
 	r.place = r.server.queues[r.priority].PushBack(r)
 	t.dispatch(r.server)
-	if r.place != nil && r.ttl > 0 {
-		r.stopWatching = r.server.pace.watch(r.ttl)
-	}
 }
 
 // dispatch starts a batch on each free connection. It needs t.mu.
@@ -205,6 +205,9 @@ func (t *transport) dispatch(s *server) {
 		if len(batch) == 0 {
 			return
 		}
+		for _, r := range batch[:renewals] {
+			r.endWait()
+		}
 		isMixed := len(batch) > renewals
 		s.borrowed++
 		if isMixed {
@@ -217,8 +220,8 @@ func (t *transport) dispatch(s *server) {
 // take moves requests from a queue to a batch, until the batch has the given size.
 func (s *server) take(batch []*request, p priority, size int) []*request {
 	for queue := &s.queues[p]; queue.Len() > 0 && len(batch) < size; {
-		r := queue.Front().Value.(*request)
-		r.dequeue()
+		r := queue.Remove(queue.Front()).(*request)
+		r.place = nil
 		batch = append(batch, r)
 	}
 	return batch

@@ -10,8 +10,8 @@ import (
 // A paceMonitor warns when the renewals for one server or quorum wait too long for a connection.
 //
 // Renewals also wait during an outage, which is no overload. So the monitor measures a wait in service time: each reply
-// adds the time since the previous reply, but at most that reply's round trip. Service time follows the clock while the
-// connections are busy and replies keep coming, and an outage of any length adds only one round trip.
+// adds the time since the previous reply, but at most twice the previous round trip. Service time follows the clock while
+// the connections are busy and replies keep coming, and an outage of any length adds only two round trips.
 type paceMonitor struct {
 	mu            sync.Mutex
 	serviceTime   time.Duration
@@ -28,7 +28,7 @@ func (m *paceMonitor) observe(sent time.Time, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
-	m.serviceTime += min(now.Sub(m.lastReply), m.lastRoundTrip)
+	m.serviceTime += min(now.Sub(m.lastReply), 2*m.lastRoundTrip)
 	m.lastReply, m.lastRoundTrip = now, now.Sub(sent)
 }
 
@@ -46,7 +46,7 @@ func (m *paceMonitor) watch(ttl time.Duration) (stop func()) {
 		switch {
 		case isStopped:
 		case m.serviceTime < lateAt:
-			timer.Reset(max(lateAt-m.serviceTime, minBackoff))
+			timer.Reset(max(ttl/12, minBackoff))
 		default:
 			m.warn(time.Since(began), ttl)
 		}

@@ -19,12 +19,16 @@ import (
 type distantServer struct {
 	scriptedServer
 	roundTrip   atomic.Int64
+	hangsOnce   atomic.Bool  // The adapter's next request hangs for 30 seconds.
 	silentUntil atomic.Value // Holds a time.Time. The server sends no reply before that time.
 }
 
 func (*distantServer) limits() (connections, batchSize int) { return 10, 1 }
 
 func (s *distantServer) execute(ctx context.Context, _ []command) []result {
+	if s.hangsOnce.Swap(false) {
+		time.Sleep(30 * time.Second)
+	}
 	s.awaitReply(context.WithoutCancel(ctx))
 	return []result{{value: int64(1)}}
 }
@@ -121,6 +125,17 @@ func TestOverloadIsLoggedOnceBeforeALoss(t *testing.T) {
 		p.hold(8*p.connections, 9*time.Second)
 		p.server.roundTrip.Store(int64(time.Second))
 		time.Sleep(12 * time.Second)
+		p.want(1, true)
+	})
+}
+
+// While a connection hangs, the transport queues all waiting requests anew each second. Their waits must go on counting.
+func TestOverloadIsLoggedWhileAConnectionHangs(t *testing.T) {
+	onServerAndQuorum(t, func(p *paceTrial) {
+		p.hold(25*p.connections, 30*time.Second)
+		p.server.roundTrip.Store(int64(time.Second))
+		p.server.hangsOnce.Store(true)
+		time.Sleep(31 * time.Second)
 		p.want(1, true)
 	})
 }

@@ -55,14 +55,11 @@ def pool_of_one_connection(trial):
     pass_on_in_order(requests)
 
 
-@scenario(load=Load.HEAVY, reach=Reach.PACKAGES)
-def renewals_are_pipelined_and_bounded(trial):
+def renews_within_a_bound(trial, count, in_flight, **options):
     server = trial.server()
     proxy = trial.proxy(server)
-    driver = trial.driver(proxy)
-    count = 5 * IN_FLIGHT
+    driver = trial.driver(proxy, **options)
     driver.hold_many("k", count, ttl=9000)
-    # At one renewal per round trip and connection, most leases would end before their turn.
     proxy.delay = 0.05
     goal = calls(server, "LOCK.RENEW") + count
     wait_until("each lock is renewed", lambda: calls(server, "LOCK.RENEW") >= goal, 9)
@@ -72,7 +69,19 @@ def renewals_are_pipelined_and_bounded(trial):
     time.sleep(3.5)
     renewals = bytes(sent).upper().count(b"LOCK.RENEW")
     attempts = 1 + (time.monotonic() - started) // ATTEMPT_TIMEOUT_S
-    assert renewals <= attempts * IN_FLIGHT, f"{renewals} renewals were sent without a reply"
+    assert renewals <= attempts * in_flight, f"{renewals} renewals were sent without a reply"
+
+
+@scenario(load=Load.HEAVY, reach=Reach.PACKAGES, unless="unpipelined")
+def renewals_are_pipelined_and_bounded(trial):
+    """At one renewal per round trip and connection, most leases would end before their turn."""
+    renews_within_a_bound(trial, 5 * IN_FLIGHT, IN_FLIGHT)
+
+
+@scenario(load=Load.HEAVY, needs="unpipelined")
+def renewals_without_pipelines_reach_their_limit(trial):
+    """The documented limit is (pool / 2) * (ttl / 3) / round trip, here 10 * 3 s / 0.1 s."""
+    renews_within_a_bound(trial, 300, 10, pool=20)
 
 
 @scenario(unless="threads", load=Load.URGENT, reach=Reach.PACKAGES)
