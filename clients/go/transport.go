@@ -26,8 +26,11 @@ type request struct {
 	priority priority
 	done     func(result) // Called once, unless the request is dropped. Must not block.
 
-	server *server
-	place  *list.Element // Nil once the request has left the queue.
+	ttl time.Duration // The TTL of the lock if the request is a renewal, and otherwise zero.
+
+	server       *server
+	place        *list.Element // Nil once the request has left the queue.
+	stopWatching func()        // Ends the pace monitor's watch. Nil unless the request is a renewal that had to wait.
 }
 
 // A server has the requests for one node, so that a silent node holds back no other.
@@ -38,6 +41,7 @@ type server struct {
 	isPrompt bool // The last attempt had a prompt reply.
 	failed   bool // The last attempt did not reach a primary.
 	outage   outage
+	pace     paceMonitor
 	cause    error // The client's last error, if no reply has come since.
 	replies  int
 
@@ -79,14 +83,23 @@ func newTransport(adapter adapter, recovered func()) *transport {
 
 // send makes one attempt. It returns errNoReply as soon as ctx ends.
 func (t *transport) send(ctx context.Context, p priority, c command) result {
+	return t.sendRequest(&request{ctx: ctx, command: c, priority: p})
+}
+
+// sendRenewal is like send, and also logs a warning if the renewal waits too long for a connection.
+func (t *transport) sendRenewal(ctx context.Context, ttl time.Duration, c command) result {
+	return t.sendRequest(&request{ctx: ctx, command: c, priority: renewing, ttl: ttl})
+}
+
+func (t *transport) sendRequest(r *request) result {
 	done := make(chan result, 1)
-	r := &request{ctx: ctx, command: c, priority: p, done: func(r result) { done <- r }}
+	r.done = func(r result) { done <- r }
 	began := time.Now()
 	t.submit(r)
 	select {
 	case result := <-done:
 		return result
-	case <-ctx.Done():
+	case <-r.ctx.Done():
 		if t.drop(r) {
 			return result{err: errNoReply}
 		}
@@ -99,6 +112,9 @@ func (t *transport) submit(r *request) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.enqueue(r)
+	if r.place != nil && r.ttl > 0 {
+		r.stopWatching = r.server.pace.watch(r.ttl)
+	}
 }
 
 // drop removes a request that was not sent yet, and reports whether it did.
@@ -110,7 +126,15 @@ func (t *transport) drop(r *request) bool {
 	}
 	r.server.queues[r.priority].Remove(r.place)
 	r.place = nil
+	r.endWait()
 	return true
+}
+
+// endWait tells the pace monitor that the request no longer waits for a connection.
+func (r *request) endWait() {
+	if r.stopWatching != nil {
+		r.stopWatching()
+	}
 }
 
 // cause returns why the server of a key is out of reach, or nil if the client has not said.
@@ -181,6 +205,9 @@ func (t *transport) dispatch(s *server) {
 		if len(batch) == 0 {
 			return
 		}
+		for _, r := range batch[:renewals] {
+			r.endWait()
+		}
 		isMixed := len(batch) > renewals
 		s.borrowed++
 		if isMixed {
@@ -238,6 +265,7 @@ func (t *transport) run(s *server, batch []*request, isMixed bool) {
 		}
 	}
 
+	s.pace.observe(sent, results[len(results)-1].err)
 	t.mu.Lock()
 	t.observe(s, results[len(results)-1].err)
 	s.isPrompt = !s.failed && time.Since(sent) < promptReply

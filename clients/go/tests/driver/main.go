@@ -36,6 +36,7 @@ type request struct {
 	Keep    *int
 	Shared  bool
 	Limit   *int
+	Permits *int
 	Acquire int
 	Lock    int
 
@@ -58,8 +59,21 @@ type request struct {
 	Seed  uint64
 	MS    int
 	Pause int
-	Does  []string
+	Does  words
 	Busy  string
+
+	Listener int
+}
+
+// words decodes a JSON list of strings, or a single string.
+type words []string
+
+func (w *words) UnmarshalJSON(text []byte) error {
+	if text[0] == '"' {
+		*w = words{""}
+		return json.Unmarshal(text, &(*w)[0])
+	}
+	return json.Unmarshal(text, (*[]string)(w))
 }
 
 type answer map[string]any
@@ -166,6 +180,14 @@ func (r request) perform(ctx context.Context) answer {
 		return outcome(nil)
 	case "held_keys":
 		return answer{"keys": memory().HeldKeys()}
+	case "observe":
+		r.observe()
+		return outcome(nil)
+	case "events":
+		return answer{"events": r.observer().recorded()}
+	case "unobserve":
+		r.observer().remove()
+		return outcome(nil)
 	case "run":
 		return r.run(ctx)
 	case "churn":
@@ -241,6 +263,9 @@ func (r request) options() (options []redislock.Option) {
 	}
 	if r.Limit != nil {
 		options = append(options, redislock.Limit(*r.Limit))
+	}
+	if r.Permits != nil {
+		options = append(options, redislock.Permits(*r.Permits))
 	}
 	return options
 }
