@@ -4,6 +4,7 @@ import io.github.redislock.internal.api.HandleSource;
 import io.github.redislock.internal.lease.ExportedLock;
 import io.github.redislock.internal.lease.Extension;
 import io.github.redislock.internal.lease.Guard;
+import io.github.redislock.internal.lease.HoldObserver;
 import io.github.redislock.internal.lease.Lease;
 import io.github.redislock.internal.protocol.Protocol;
 import io.github.redislock.internal.transport.Caller;
@@ -95,7 +96,12 @@ public final class LockHandle implements AutoCloseable {
                             + " limit");
         }
         session.requireBlockingAllowed();
-        Futures.await(session, lease::export);
+        lease.observer().beforeCall();
+        try {
+            Futures.await(session, lease::export);
+        } finally {
+            lease.observer().afterCall();
+        }
         return ExportedLock.format(session, lease.grant);
     }
 
@@ -106,21 +112,32 @@ public final class LockHandle implements AutoCloseable {
     public boolean release() {
         session.requireBlockingAllowed();
         lease.listeners.close();
-        return lease.awaitRelease();
+        lease.observer().beforeCall();
+        try {
+            return lease.awaitRelease();
+        } finally {
+            lease.observer().afterCall();
+        }
     }
 
     /** As {@link #release()}, without blocking. */
     public CompletableFuture<Boolean> releaseAsync() {
         lease.listeners.discard();
-        return lease.release(Caller.NONE)
-                .handleAsync(
-                        (wasHeld, failure) -> {
-                            if (failure != null) {
-                                throw session.explain(failure);
-                            }
-                            return wasHeld;
-                        },
-                        completion -> HandleSource.report(session.scheduler(), completion));
+        HoldObserver observer = lease.observer();
+        observer.beforeCall();
+        CompletableFuture<Boolean> result =
+                lease.release(Caller.NONE)
+                        .handleAsync(
+                                (wasHeld, failure) -> {
+                                    observer.afterCall();
+                                    if (failure != null) {
+                                        throw session.explain(failure);
+                                    }
+                                    return wasHeld;
+                                },
+                                completion -> HandleSource.report(session.scheduler(), completion));
+        // Cancelling result itself would skip afterCall, and the hold would have no event.
+        return observer == HoldObserver.NONE ? result : result.copy();
     }
 
     /**

@@ -1,6 +1,7 @@
 package io.github.redislock;
 
 import io.github.redislock.internal.acquire.Acquisition;
+import io.github.redislock.internal.api.AcquisitionObserver;
 import io.github.redislock.internal.api.HandleSource;
 import io.github.redislock.internal.api.ThreadHolds;
 import io.github.redislock.internal.lease.Extension;
@@ -182,6 +183,7 @@ public final class RedisLock implements Lock {
             return;
         }
         forget(hold);
+        hold.lease().observer().beforeCall();
         try {
             if (!hold.lease().awaitRelease()) {
                 throw hold.lease().lost();
@@ -192,6 +194,8 @@ public final class RedisLock implements Lock {
         } catch (RuntimeException failure) {
             thread().changeOwner();
             throw failure;
+        } finally {
+            hold.lease().observer().afterCall();
         }
     }
 
@@ -386,7 +390,7 @@ public final class RedisLock implements Lock {
     }
 
     private HandleSource handles() {
-        return new HandleSource(locks.acquirer, key, options.owner(), settings);
+        return new HandleSource(locks.acquirer, locks.listeners, key, options.owner(), settings);
     }
 
     private LockHandle handle() {
@@ -421,7 +425,25 @@ public final class RedisLock implements Lock {
         if (reenter()) {
             return true;
         }
+        AcquisitionObserver observer = locks.listeners.observe(key);
         Acquisition acquisition = start(wait);
+        boolean isGranted;
+        try {
+            isGranted = awaitAndBind(acquisition, waiting);
+        } catch (Exception | Error failure) {
+            observer.onFailure(failure);
+            throw failure;
+        }
+        if (isGranted) {
+            observer.onGranted(thread().byKey.get(key).lease());
+        } else {
+            observer.onBusy();
+        }
+        return isGranted;
+    }
+
+    private <E extends Exception> boolean awaitAndBind(Acquisition acquisition, Waiting<E> waiting)
+            throws E {
         try {
             return bind(waiting.await(acquisition));
         } finally {

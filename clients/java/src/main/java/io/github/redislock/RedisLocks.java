@@ -1,11 +1,12 @@
 package io.github.redislock;
 
 import io.github.redislock.internal.acquire.Acquirer;
+import io.github.redislock.internal.api.AcquisitionObserver;
 import io.github.redislock.internal.api.BuiltInConnector;
+import io.github.redislock.internal.api.EventListeners;
 import io.github.redislock.internal.api.Inspection;
 import io.github.redislock.internal.api.PerThread;
 import io.github.redislock.internal.lease.ExportedLock;
-import io.github.redislock.internal.lease.Grant;
 import io.github.redislock.internal.lease.Lease;
 import io.github.redislock.internal.protocol.LockState;
 import io.github.redislock.internal.transport.QuorumSession;
@@ -15,6 +16,7 @@ import io.github.redislock.internal.transport.Session;
 import java.util.Collection;
 import java.util.List;
 import java.util.Objects;
+import java.util.function.Consumer;
 
 /**
  * The locks of a process. Create one of these for a Redis client, and keep it for as long as the
@@ -33,6 +35,7 @@ import java.util.Objects;
  */
 public final class RedisLocks implements AutoCloseable {
     final Acquirer acquirer;
+    final EventListeners listeners;
     final PerThread threads = new PerThread();
 
     private final Session session;
@@ -48,6 +51,7 @@ public final class RedisLocks implements AutoCloseable {
     RedisLocks(Session session, List<RedisConnector> connectors) {
         this.session = session;
         acquirer = new Acquirer(session);
+        listeners = new EventListeners(session.scheduler());
         this.connectors = connectors;
     }
 
@@ -125,8 +129,39 @@ public final class RedisLocks implements AutoCloseable {
      * @throws IllegalArgumentException if the string is not a handle for this kind of locks
      */
     public LockHandle resume(String handle) {
-        Grant grant = ExportedLock.resume(session, Objects.requireNonNull(handle, "handle"));
-        return new LockHandle(Lease.start(session, grant, 0, () -> true));
+        ExportedLock exported = new ExportedLock(session, Objects.requireNonNull(handle, "handle"));
+        session.requireBlockingAllowed();
+        AcquisitionObserver observer = listeners.observe(exported.keyName());
+        Lease lease;
+        try {
+            lease = Lease.start(session, exported.resume(), 0, () -> true);
+        } catch (RuntimeException | Error failure) {
+            observer.onFailure(failure);
+            throw failure;
+        }
+        observer.onGranted(lease);
+        return new LockHandle(lease);
+    }
+
+    /**
+     * Adds a listener, which receives a {@link LockEvent} at the end of each acquisition that
+     * starts from now on, and at the end of each resulting hold. Adding it again has no effect.
+     *
+     * <p>A blocking call that acquires, releases or exports a lock runs the listener on the calling
+     * thread before it returns. An asynchronous call runs it on one of the package's threads before
+     * the future completes. All other events, such as a loss, are delivered in order on another
+     * thread. If 1,024 of them are waiting, further ones are dropped with a warning.
+     *
+     * <p>The listener must be thread-safe. It may block, or take a lock, which causes further
+     * events. An exception that it throws is logged, and does not affect the lock.
+     */
+    public void addListener(Consumer<? super LockEvent> listener) {
+        listeners.add(Objects.requireNonNull(listener, "listener"));
+    }
+
+    /** Removes a listener. An event whose delivery has begun may still reach it. */
+    public void removeListener(Consumer<? super LockEvent> listener) {
+        listeners.remove(Objects.requireNonNull(listener, "listener"));
     }
 
     /** Asks the server whether a lock is held, by whom, and for how long. */

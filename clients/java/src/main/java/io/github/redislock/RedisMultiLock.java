@@ -327,5 +327,9 @@ public final class RedisMultiLock implements Lock {
     }
 
     @SuppressWarnings("serial")
-    private static final class EarlierKeyLost extends RuntimeException {}
+    private static final class EarlierKeyLost extends RuntimeException {
+        EarlierKeyLost() {
+            super("an earlier key of this lock was lost during the wait");
+        }
+    }
 }

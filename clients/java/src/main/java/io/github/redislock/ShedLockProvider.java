@@ -106,6 +106,7 @@ public final class ShedLockProvider implements ExtensibleLockProvider {
         protected void doUnlock() {
             Lease lease = handle.lease;
             lease.session.requireBlockingAllowed();
+            lease.observer().beforeCall();
             try {
                 // The scheduler may have only this thread.
                 lease.awaitRelease(Protocol.ATTEMPT_TIMEOUT);
@@ -117,6 +118,8 @@ public final class ShedLockProvider implements ExtensibleLockProvider {
                         lease.grant.key().name(),
                         "is being released in the background",
                         Errors.describe(failure));
+            } finally {
+                lease.observer().afterCall();
             }
         }
 

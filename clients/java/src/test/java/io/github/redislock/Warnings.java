@@ -15,6 +15,12 @@ final class Warnings extends Handler implements AutoCloseable {
         logger.addHandler(this);
     }
 
+    /** Keeps the warnings off the console until {@link #close}, for a test that causes many. */
+    Warnings only() {
+        logger.setUseParentHandlers(false);
+        return this;
+    }
+
     long count(String text) {
         return lines.stream().filter(line -> line.contains(text)).count();
     }
@@ -34,5 +40,6 @@ final class Warnings extends Handler implements AutoCloseable {
     @Override
     public void close() {
         logger.removeHandler(this);
+        logger.setUseParentHandlers(true);
     }
 }

@@ -68,6 +68,7 @@ public final class Driver {
     private final Map<Integer, Holder> holders = new HashMap<>();
     private final Map<Integer, LockInfo> inspections = new ConcurrentHashMap<>();
     private final List<Application> applications = new CopyOnWriteArrayList<>();
+    private final Map<Integer, Listener> listeners = new ConcurrentHashMap<>();
     private volatile Application application;
     private volatile RedisLocks locks;
     private volatile MemoryServer memory;
@@ -188,6 +189,15 @@ public final class Driver {
             case "held_keys" -> {
                 return Map.of("keys", memory.heldKeys());
             }
+            case "observe" -> {
+                Listener listener = new Listener(locks, request.getString("does"));
+                listeners.put(request.getInt("id"), listener);
+                locks.addListener(listener);
+            }
+            case "events" -> {
+                return Map.of("events", listeners.get(request.getInt("listener")).recorded());
+            }
+            case "unobserve" -> locks.removeListener(listeners.get(request.getInt("listener")));
             case "close" -> locks.close();
             case "disconnect" -> disconnect();
             case "misconfigure" -> {

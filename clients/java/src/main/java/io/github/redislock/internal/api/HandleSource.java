@@ -20,13 +20,23 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
 
 /** Acquires the holds of a lock that belong to no thread. Waits are nanoseconds. */
-public record HandleSource(Acquirer acquirer, String key, String ownerPrefix, Settings settings) {
+public record HandleSource(
+        Acquirer acquirer,
+        EventListeners listeners,
+        String key,
+        String ownerPrefix,
+        Settings settings) {
     /** How long a grant waits for a thread before it is released. */
     private static final long THREAD_TIMEOUT = TimeUnit.SECONDS.toNanos(30);
 
+    /** Waits for an acquisition, either interruptibly or not. */
+    private interface Waiting<E extends Exception> {
+        Optional<Grant> await(Acquisition acquisition) throws E;
+    }
+
     public Optional<Lease> acquireNow() {
         acquirer.session.requireBlockingAllowed();
-        return start(0).await().map(this::hold);
+        return acquire(0, Acquisition::await);
     }
 
     public Optional<Lease> acquire(long wait) throws InterruptedException {
@@ -34,12 +44,32 @@ public record HandleSource(Acquirer acquirer, String key, String ownerPrefix, Se
         if (Thread.interrupted()) {
             throw new InterruptedException();
         }
-        return start(wait).awaitInterruptibly().map(this::hold);
+        return acquire(wait, Acquisition::awaitInterruptibly);
+    }
+
+    private <E extends Exception> Optional<Lease> acquire(long wait, Waiting<E> waiting) throws E {
+        AcquisitionObserver observer = listeners.observe(key);
+        Acquisition acquisition =
+                acquirer.start(key, ThreadHolds.newOwner(ownerPrefix), settings, wait);
+        Optional<Lease> lease;
+        try {
+            lease = waiting.await(acquisition).map(this::hold);
+        } catch (Exception | Error failure) {
+            observer.onFailure(failure);
+            throw failure;
+        }
+        if (lease.isPresent()) {
+            observer.onGranted(lease.get());
+        } else {
+            observer.onBusy();
+        }
+        return lease;
     }
 
     /** Converts the result itself, because a dependent future would not pass a cancellation on. */
     public <T> CompletableFuture<T> acquireAsync(long wait, Function<Optional<Lease>, T> convert) {
         acquirer.session.requireBuiltInConnector("asynchronous acquisition");
+        AcquisitionObserver observer = listeners.observe(key);
         Acquisition acquisition =
                 acquirer.start(key, ThreadHolds.newOwner(ownerPrefix), settings, wait, Caller.NONE);
         CompletableFuture<T> future = new CompletableFuture<>();
@@ -51,11 +81,9 @@ public record HandleSource(Acquirer acquirer, String key, String ownerPrefix, Se
                 .whenComplete(
                         (handle, failure) -> {
                             if (failure == null) {
-                                deliver(handle, convert.apply(handle), future);
+                                deliver(handle, convert.apply(handle), future, observer);
                             } else {
-                                report(
-                                        acquirer.session.scheduler(),
-                                        () -> future.completeExceptionally(Errors.unwrap(failure)));
+                                fail(Errors.unwrap(failure), future, observer);
                             }
                         });
         future.whenComplete((value, failure) -> acquisition.abort(new CancellationException()));
@@ -72,10 +100,33 @@ public record HandleSource(Acquirer acquirer, String key, String ownerPrefix, Se
         }
     }
 
-    private <T> void deliver(Optional<Lease> handle, T result, CompletableFuture<T> future) {
+    private void fail(
+            Throwable failure, CompletableFuture<?> future, AcquisitionObserver observer) {
+        report(
+                acquirer.session.scheduler(),
+                () -> {
+                    if (future.isDone()) {
+                        observer.onCancelled();
+                    } else {
+                        observer.onFailure(failure);
+                        future.completeExceptionally(failure);
+                    }
+                });
+    }
+
+    private <T> void deliver(
+            Optional<Lease> handle,
+            T result,
+            CompletableFuture<T> future,
+            AcquisitionObserver observer) {
         Scheduler scheduler = acquirer.session.scheduler();
         if (handle.isEmpty()) {
-            report(scheduler, () -> future.complete(result));
+            report(
+                    scheduler,
+                    () -> {
+                        observer.onBusy();
+                        future.complete(result);
+                    });
             return;
         }
         Lease lease = handle.get();
@@ -83,8 +134,8 @@ public record HandleSource(Acquirer acquirer, String key, String ownerPrefix, Se
         AtomicBoolean isTaken = new AtomicBoolean();
         Runnable delivery =
                 () -> {
-                    if (!isTaken.getAndSet(true) && !future.complete(result)) {
-                        discard(lease);
+                    if (!isTaken.getAndSet(true)) {
+                        handOver(lease, result, future, observer);
                     }
                 };
         if (scheduler.tryRunStages(delivery)) {
@@ -97,9 +148,31 @@ public record HandleSource(Acquirer acquirer, String key, String ownerPrefix, Se
                         () -> {
                             if (!isTaken.getAndSet(true)) {
                                 discard(lease);
-                                report(scheduler, () -> future.completeExceptionally(noThread()));
+                                fail(noThread(), future, observer);
                             }
                         });
+    }
+
+    private static <T> void handOver(
+            Lease lease, T result, CompletableFuture<T> future, AcquisitionObserver observer) {
+        if (future.isDone()) {
+            discard(lease);
+            observer.onCancelled();
+            return;
+        }
+        // A cancellation while the listeners run must free the lock without waiting for them.
+        if (observer != AcquisitionObserver.NONE) {
+            future.whenComplete(
+                    (value, failure) -> {
+                        if (failure != null) {
+                            discard(lease);
+                        }
+                    });
+        }
+        observer.onGranted(lease);
+        if (!future.complete(result)) {
+            discard(lease);
+        }
     }
 
     private LockException noThread() {
@@ -113,10 +186,6 @@ public record HandleSource(Acquirer acquirer, String key, String ownerPrefix, Se
     public static void discard(Lease unused) {
         unused.grant.term().holdAtLeast(Duration.ZERO);
         unused.release(Caller.NONE);
-    }
-
-    private Acquisition start(long wait) {
-        return acquirer.start(key, ThreadHolds.newOwner(ownerPrefix), settings, wait);
     }
 
     private Lease hold(Grant grant) {

@@ -84,7 +84,7 @@ public final class HoldGroup {
                 throw failure;
             }
         } finally {
-            changeOwnerUnlessFree(leases);
+            finishRelease(leases);
         }
         lost = lost.or(() -> leases.stream().filter(Lease::wasLost).findFirst());
         if (lost.isPresent()) {
@@ -95,10 +95,14 @@ public final class HoldGroup {
     /** Releases keys that no work uses. After some nanoseconds this goes on in the background. */
     public void undo(long timeout) {
         List<Lease> leases = leave();
-        Futures.await(
-                session, caller -> session.scheduler().within(releaseAll(leases, caller), timeout));
-        leases.forEach(Lease::warnIfReleaseFails);
-        changeOwnerUnlessFree(leases);
+        try {
+            Futures.await(
+                    session,
+                    caller -> session.scheduler().within(releaseAll(leases, caller), timeout));
+            leases.forEach(Lease::warnIfReleaseFails);
+        } finally {
+            finishRelease(leases);
+        }
     }
 
     private Optional<Lease> firstLost() {
@@ -130,15 +134,18 @@ public final class HoldGroup {
     }
 
     private static CompletableFuture<Void> releaseAll(List<Lease> leases, Caller caller) {
+        leases.forEach(lease -> lease.observer().beforeCall());
         return CompletableFuture.allOf(
                 leases.stream()
                         .map(lease -> lease.release(caller))
                         .toArray(CompletableFuture<?>[]::new));
     }
 
-    private void changeOwnerUnlessFree(List<Lease> leases) {
+    /** Must follow {@link #releaseAll}, once the caller has stopped waiting for the releases. */
+    private void finishRelease(List<Lease> leases) {
         if (!leases.stream().allMatch(Lease::wasReleased)) {
             thread.changeOwner();
         }
+        leases.forEach(lease -> lease.observer().afterCall());
     }
 }

@@ -33,7 +33,37 @@ public final class ExportedLock {
                             "(?<hold>[0-9]{1,16})",
                             "(?<cap>[0-9]{1,16})"));
 
-    private ExportedLock() {}
+    private final Session session;
+    private final Key key;
+    private final String owner;
+    private final long token;
+    private final long cap;
+    private final Settings settings;
+
+    /**
+     * Parses a handle, without a request.
+     *
+     * @throws IllegalArgumentException if the string is not a handle for this kind of session
+     */
+    public ExportedLock(Session session, String handle) {
+        Matcher fields = FORMAT.matcher(handle);
+        if (!fields.matches()) {
+            throw invalid("it is not what export() returns");
+        }
+        if (fields.group("where").equals("q") != session.isQuorum()) {
+            throw invalid(session.isQuorum() ? "it is not of a quorum" : "it is of a quorum");
+        }
+        this.session = session;
+        key = session.encode(text(fields, "key"));
+        owner = text(fields, "owner");
+        token = number(fields, "token", 1, MAX_NUMBER);
+        cap = number(fields, "cap", 0, MAX_NUMBER);
+        settings = settings(fields);
+    }
+
+    public String keyName() {
+        return key.name();
+    }
 
     public static String format(Session session, Grant grant) {
         Term term = grant.term();
@@ -51,20 +81,7 @@ public final class ExportedLock {
     }
 
     /** Starts the lease anew, so that no clocks of two hosts are compared. Blocks. */
-    public static Grant resume(Session session, String handle) {
-        Matcher fields = FORMAT.matcher(handle);
-        if (!fields.matches()) {
-            throw invalid("it is not what export() returns");
-        }
-        if (fields.group("where").equals("q") != session.isQuorum()) {
-            throw invalid(session.isQuorum() ? "it is not of a quorum" : "it is of a quorum");
-        }
-        Key key = session.encode(text(fields, "key"));
-        String owner = text(fields, "owner");
-        long token = number(fields, "token", 1, MAX_NUMBER);
-        long cap = number(fields, "cap", 0, MAX_NUMBER);
-        Settings settings = settings(fields);
-
+    public Grant resume() {
         Retry.Result renewal =
                 Retry.call(session, Request.renew(key, owner, token, settings.ttl()));
         long validity = session.validity(renewal.reply(), settings.ttl());

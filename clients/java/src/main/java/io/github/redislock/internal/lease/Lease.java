@@ -28,6 +28,7 @@ import java.util.function.Supplier;
 public final class Lease {
     static final String GONE = "the server no longer has it";
     private static final String AT_LIMIT = "its maximum hold set by holdAtMost is over";
+    private static final String THREAD_ENDED = "its thread ended without unlocking it";
 
     public final LossListeners listeners;
     public final Session session;
@@ -52,6 +53,8 @@ public final class Lease {
     private final long failoverTimeout;
     private final BooleanSupplier isWanted;
     private volatile boolean isAbandoned;
+    private volatile boolean isExported;
+    private volatile HoldObserver observer = HoldObserver.NONE;
 
     /** Why renewals have failed since the last one that succeeded. */
     private volatile Throwable renewalFailure;
@@ -87,6 +90,16 @@ public final class Lease {
         return lease;
     }
 
+    /** Sets the one observer. If the lease has ended already, the observer is told at once. */
+    public void setObserver(HoldObserver newObserver) {
+        observer = newObserver;
+        outcome.whenComplete((wasHeld, failure) -> newObserver.onEnd());
+    }
+
+    public HoldObserver observer() {
+        return observer;
+    }
+
     /** Reads the clock. Once the lock is not held, no late reply changes that. */
     public boolean isHeld() {
         if (!outcome.isDone() && term.isOver()) {
@@ -108,6 +121,15 @@ public final class Lease {
     /** Returns why the lock was lost, or null if it was not. */
     public String lossCause() {
         return wasLost() ? lossCause : null;
+    }
+
+    /** Returns why the lease was left to expire without a release, or null if it was not. */
+    public String abandonCause() {
+        if (outcome.isCompletedExceptionally()) {
+            return outcome.handle((wasHeld, failure) -> Errors.describe(Errors.unwrap(failure)))
+                    .join();
+        }
+        return isAbandoned ? THREAD_ENDED : null;
     }
 
     /** Makes the lease end some nanoseconds from now, but not within the minimum hold. */
@@ -133,6 +155,10 @@ public final class Lease {
 
     public boolean wasReleased() {
         return hasOutcome(true);
+    }
+
+    public boolean wasExported() {
+        return isExported && hasOutcome(true);
     }
 
     public boolean wasLost() {
@@ -234,7 +260,11 @@ public final class Lease {
     }
 
     private void detach() {
-        if (!isHeld() || isEnding.getAndSet(true) || !outcome.complete(true)) {
+        if (!isHeld() || isEnding.getAndSet(true)) {
+            throw lost();
+        }
+        isExported = true;
+        if (!outcome.complete(true)) {
             throw lost();
         }
     }
@@ -308,11 +338,8 @@ public final class Lease {
         // A fixed lease still has to be claimed, or it could outlast its time.
         if (!term.isFixed && wantsRenewal() && !isWanted.getAsBoolean()) {
             isAbandoned = true;
-
-            Log.warn(
-                    grant.key().name(),
-                    "is no longer renewed",
-                    "its thread ended without unlocking it");
+            Log.warn(grant.key().name(), "is no longer renewed", THREAD_ENDED);
+            observer.onEnd();
         }
         if (isHeld() && isRenewalDue() && !isRenewing.getAndSet(true)) {
             // An extension that is in flight may make the renewal unnecessary.

@@ -28,6 +28,18 @@ public final class Log {
         Lazy.LOGGER.log(System.Logger.Level.WARNING, "an onLost task failed", failure);
     }
 
+    /** Logs on the listener's own thread, so that failures cannot pile up in a queue. */
+    public static void eventListenerFailed(Throwable failure) {
+        try {
+            Lazy.LOGGER.log(
+                    System.Logger.Level.WARNING,
+                    "a lock listener failed: " + escape(failure.toString()),
+                    failure);
+        } catch (RuntimeException ignored) {
+            // A broken log handler must not keep the caller from getting its lock.
+        }
+    }
+
     /** Warns of a failure that has no subscriber left. */
     public static void cancelledWorkFailed(String key, Throwable failure) {
         String event =

@@ -1,0 +1,79 @@
+package io.github.redislock.internal.api;
+
+import io.github.redislock.LockEvent;
+import io.github.redislock.LockEvent.Hold.Outcome;
+import io.github.redislock.internal.lease.HoldObserver;
+import io.github.redislock.internal.lease.Lease;
+
+import java.time.Duration;
+import java.util.Optional;
+
+/**
+ * Turns the end of a lease into exactly one {@link LockEvent.Hold}. If a release or an export is
+ * waiting for that end, its caller delivers the event. Otherwise the event is queued.
+ */
+final class ObservedHold implements HoldObserver {
+    private final EventListeners listeners;
+    private final Lease lease;
+    private final long start;
+    private int waitingCalls;
+    private boolean isReported;
+
+    ObservedHold(EventListeners listeners, Lease lease) {
+        this.listeners = listeners;
+        this.lease = lease;
+        start = listeners.scheduler.now();
+    }
+
+    @Override
+    public void onEnd() {
+        Optional<LockEvent> event;
+        synchronized (this) {
+            event = waitingCalls == 0 ? takeEvent() : Optional.empty();
+        }
+        event.ifPresent(listeners::deliverLater);
+    }
+
+    @Override
+    public synchronized void beforeCall() {
+        waitingCalls++;
+    }
+
+    @Override
+    public void afterCall() {
+        Optional<LockEvent> event;
+        synchronized (this) {
+            waitingCalls--;
+            event = takeEvent();
+        }
+        event.ifPresent(listeners::deliver);
+    }
+
+    /** Returns the event if the hold has ended and no earlier call has returned the event. */
+    private Optional<LockEvent> takeEvent() {
+        // Read this first: a release that fails between the two reads must not count as released.
+        boolean isSettled = lease.isSettled();
+        String abandonCause = lease.abandonCause();
+        if (isReported || !isSettled && abandonCause == null) {
+            return Optional.empty();
+        }
+        isReported = true;
+        if (abandonCause != null) {
+            return event(Outcome.ABANDONED, abandonCause);
+        }
+        if (lease.wasLost()) {
+            return event(Outcome.LOST, lease.lossCause());
+        }
+        return event(lease.wasExported() ? Outcome.EXPORTED : Outcome.RELEASED, null);
+    }
+
+    private Optional<LockEvent> event(Outcome outcome, String cause) {
+        return Optional.of(
+                new LockEvent.Hold(
+                        lease.grant.key().name(),
+                        Duration.ofNanos(listeners.scheduler.now() - start),
+                        lease.grant.token(),
+                        outcome,
+                        Optional.ofNullable(cause)));
+    }
+}
