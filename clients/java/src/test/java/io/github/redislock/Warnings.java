@@ -7,11 +7,11 @@ import java.util.logging.LogRecord;
 import java.util.logging.Logger;
 
 /** Collects what the package logs. */
-final class Warnings extends Handler implements AutoCloseable {
+public final class Warnings extends Handler implements AutoCloseable {
     private final Logger logger = Logger.getLogger("io.github.redislock");
     private final List<String> lines = new CopyOnWriteArrayList<>();
 
-    Warnings() {
+    public Warnings() {
         logger.addHandler(this);
     }
 
@@ -21,11 +21,11 @@ final class Warnings extends Handler implements AutoCloseable {
         return this;
     }
 
-    long count(String text) {
+    public long count(String text) {
         return lines.stream().filter(line -> line.contains(text)).count();
     }
 
-    void await(String text) throws Exception {
+    public void await(String text) throws Exception {
         ServerProcess.waitUntil("it logs " + text, () -> count(text) > 0);
     }
 

@@ -37,6 +37,9 @@ public final class Attempt {
     /** The server's reply, even if it comes after the timeout. */
     public final CompletableFuture<Object> arrival = new CompletableFuture<>();
 
+    /** When the request joined its queue, by a clock of that queue and under its mutex. */
+    public long queuedAt;
+
     private final Scheduler scheduler;
     private State state = State.QUEUED;
     private long sentAt;

@@ -4,16 +4,15 @@ import io.github.redislock.internal.adapter.Attempt;
 import io.github.redislock.internal.adapter.BlockingConnection;
 import io.github.redislock.internal.protocol.Protocol;
 import io.github.redislock.internal.protocol.Request;
-import io.github.redislock.internal.runtime.Episode;
-import io.github.redislock.internal.runtime.Log;
 import io.github.redislock.internal.runtime.Scheduler;
 
 import java.util.ArrayDeque;
 import java.util.Deque;
 import java.util.EnumMap;
-import java.util.LinkedHashMap;
+import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeoutException;
 import java.util.function.Predicate;
@@ -45,14 +44,13 @@ final class CoordinatorPool {
     private final Transport coordinator;
     private final Scheduler scheduler;
 
-    /** By priority, and with the time at which each began to wait. */
-    private final Map<Request.Priority, Map<Attempt, Long>> waiting =
+    private final Map<Request.Priority, Set<Attempt>> waiting =
             new EnumMap<>(Request.Priority.class);
 
     /** The most recently used first, so that the others can time out. */
     private final Deque<Idle> idle = new ArrayDeque<>();
 
-    private final Episode fallingBehind = new Episode();
+    private final RenewalDelay renewalDelay;
     private int busy;
 
     /** Connections that began to open within the attempt timeout. */
@@ -70,17 +68,19 @@ final class CoordinatorPool {
     CoordinatorPool(Transport coordinator) {
         this.coordinator = coordinator;
         scheduler = coordinator.scheduler;
+        renewalDelay = new RenewalDelay(scheduler);
         opensNotBefore = scheduler.now();
         lastReply = opensNotBefore;
         for (Request.Priority priority : Request.Priority.values()) {
-            waiting.put(priority, new LinkedHashMap<>());
+            waiting.put(priority, new LinkedHashSet<>());
         }
     }
 
     /** Sends a request once, when it is its turn. */
     void submit(Attempt attempt, long timeout) {
         synchronized (this) {
-            waiting.get(attempt.request.priority()).put(attempt, scheduler.now());
+            renewalDelay.onQueued(attempt);
+            waiting.get(attempt.request.priority()).add(attempt);
         }
         attempt.reply.whenComplete((reply, failure) -> remove(attempt));
         watch(attempt, timeout, timeout);
@@ -159,22 +159,12 @@ final class CoordinatorPool {
     }
 
     private Attempt takeWaiting() {
-        Map<Attempt, Long> queue =
+        Set<Attempt> queue =
                 waiting.values().stream().filter(each -> !each.isEmpty()).findFirst().orElseThrow();
-        Attempt attempt = queue.keySet().iterator().next();
-        long waited = scheduler.now() - queue.remove(attempt);
-        if (attempt.request.priority() != Request.Priority.RENEWAL) {
-            return attempt;
-        }
-        if (waited <= Math.max(attempt.request.renewalLength() / 6, Protocol.FIRST_BACKOFF)) {
-            if (queue.isEmpty()) {
-                fallingBehind.end();
-            }
-        } else if (fallingBehind.begin()) {
-            Log.warn(
-                    "renewals are falling behind, locks may be lost",
-                    "one has waited %d ms for a connection to the coordinator. Use a longer ttl, or hold fewer locks"
-                            .formatted(Protocol.millis(waited)));
+        Attempt attempt = queue.iterator().next();
+        queue.remove(attempt);
+        if (attempt.request.priority() == Request.Priority.RENEWAL) {
+            renewalDelay.onDequeued(attempt, queue.isEmpty());
         }
         return attempt;
     }
@@ -185,6 +175,9 @@ final class CoordinatorPool {
         onWire.startTimeout();
         onWire.outcome.whenComplete(
                 (reply, failure) -> {
+                    synchronized (this) {
+                        renewalDelay.onOutcome(attempt, failure);
+                    }
                     giveBack(connection, failure == null || coordinator.isReply(failure));
                     attempt.complete(reply, failure);
                     dispatch();
@@ -252,7 +245,7 @@ final class CoordinatorPool {
             return List.of();
         }
         if (coordinator.isTransient(failure)) {
-            return waiting.values().stream().flatMap(queue -> queue.keySet().stream()).toList();
+            return waiting.values().stream().flatMap(Set::stream).toList();
         }
         // New connections are refused, as after a change of password. The application's own may
         // still work, and otherwise reports the same refusal.

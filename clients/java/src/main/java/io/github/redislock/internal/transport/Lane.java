@@ -23,6 +23,10 @@ final class Lane {
     private final int maxSenders;
     private final Set<Attempt> urgent = new LinkedHashSet<>();
     private final Set<Attempt> acquisitions = new LinkedHashSet<>();
+
+    /** Null unless this lane carries renewals. */
+    private final RenewalDelay delay;
+
     private int inFlight;
     private int senders;
     private long lastSent;
@@ -35,11 +39,15 @@ final class Lane {
         lastSent = scheduler.now();
         this.server = server;
         maxSenders = isForRenewals ? server.style().renewalSenders : server.style().otherSenders;
+        delay = isForRenewals ? new RenewalDelay(scheduler) : null;
     }
 
     synchronized void add(Attempt attempt) {
         if (acquisitions.isEmpty()) {
             queuedSince = scheduler.now();
+        }
+        if (delay != null) {
+            delay.onQueued(attempt);
         }
         queueOf(attempt).add(attempt);
         attempt.reply.whenComplete((reply, failure) -> remove(attempt));
@@ -82,7 +90,7 @@ final class Lane {
 
     /** Blocks for a moment at most. After that a worker takes this sender's place. */
     void sendDirect(Attempt attempt) {
-        attempt.outcome.whenComplete((reply, failure) -> makeRoom());
+        attempt.outcome.whenComplete((reply, failure) -> makeRoom(attempt, failure));
         Optional<Runnable> rest = Optional.empty();
         try {
             rest = server.sendDirect(attempt);
@@ -159,7 +167,7 @@ final class Lane {
     private void send(List<Attempt> batch) {
         for (Attempt attempt : batch) {
             attempt.startTimeout();
-            attempt.outcome.whenComplete((reply, failure) -> makeRoom());
+            attempt.outcome.whenComplete((reply, failure) -> makeRoom(attempt, failure));
         }
         try {
             server.send(batch);
@@ -170,9 +178,12 @@ final class Lane {
         }
     }
 
-    private void makeRoom() {
+    private void makeRoom(Attempt finished, Throwable failure) {
         synchronized (this) {
             inFlight--;
+            if (delay != null) {
+                delay.onOutcome(finished, failure);
+            }
         }
         flush();
     }
@@ -203,6 +214,9 @@ final class Lane {
                 batch.add(attempt);
                 inFlight++;
                 lastSent = attempt.sentAt();
+                if (delay != null) {
+                    delay.onDequeued(attempt, urgent.isEmpty());
+                }
             }
         }
         if (batch.isEmpty()) {
