@@ -38,7 +38,7 @@ public record LockOptions(Duration ttl, Duration keep, String owner, int limit) 
 
     /**
      * Makes the lock a semaphore with so many permits. All that use it must give the same number. A thread takes one
-     * permit, however often it locks the lock.
+     * permit, or those of {@link RedisLock#withPermits}, however often it locks the lock.
      */
     public LockOptions withLimit(int limit) {
         return new LockOptions(ttl, keep, owner, limit);

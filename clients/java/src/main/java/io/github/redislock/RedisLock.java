@@ -71,6 +71,21 @@ public final class RedisLock implements Lock {
     }
 
     /**
+     * Returns a copy of this semaphore that takes several of its {@linkplain LockOptions#limit()
+     * permits} at once: all of them or none, under one token. The server allows up to 1,000, and
+     * needs module 0.1.7 for more than one.
+     *
+     * <p>A thread can re-enter the lock with as many permits as it holds, or with fewer. Asking for
+     * more throws {@link IllegalStateException}.
+     *
+     * @throws IllegalArgumentException if the number is below 1 or above the limit, or if it is
+     *     above 1 for a shared lock
+     */
+    public RedisLock withPermits(int permits) {
+        return new RedisLock(locks, key, options, settings.withPermits(permits));
+    }
+
+    /**
      * Returns this lock with a minimum hold: it stays taken for this long after each grant, even if
      * it is released sooner.
      *
@@ -474,6 +489,11 @@ public final class RedisLock implements Lock {
             throw new LockException.Deadlock(
                     "this thread would wait for its own share of " + key, null);
         }
+        if (settings.permits() > hold.permits()) {
+            throw new IllegalStateException(
+                    "cannot re-enter the lock %s with %d permits: this thread holds only %d"
+                            .formatted(key, settings.permits(), hold.permits()));
+        }
         hold.entries().add(options.limit());
         return true;
     }
@@ -498,7 +518,7 @@ public final class RedisLock implements Lock {
                             settings.failoverTimeout(),
                             Thread.currentThread()::isAlive);
             List<Integer> entries = new ArrayList<>(List.of(options.limit()));
-            thread().byKey.put(key, new ThreadHolds.Hold(lease, options.limit(), entries));
+            thread().byKey.put(key, new ThreadHolds.Hold(lease, options.limit(), settings.permits(), entries));
         }
         return grant.isPresent();
     }

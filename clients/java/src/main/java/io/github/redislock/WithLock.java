@@ -45,4 +45,7 @@ public @interface WithLock {
 
     /** How many calls may hold the lock together, as with a semaphore. For one key only. */
     int limit() default 1;
+
+    /** How many of the {@link #limit()}'s permits each call takes, all at once. */
+    int permits() default 1;
 }

@@ -260,6 +260,12 @@ class WithLockStartUpTest {
         public void sell(String item) {}
     }
 
+    @Refused("set a limit of at least 2")
+    static class PermitsWithoutLimit {
+        @WithLock(value = "k", permits = 2)
+        public void sell(String item) {}
+    }
+
     @Refused("exclusive")
     static class SeveralShared {
         @WithLock(

@@ -265,6 +265,9 @@ public final class Driver {
         if (!request.isNull("failover_timeout")) {
             lock = lock.withFailoverTimeout(Duration.ofMillis(request.getLong("failover_timeout")));
         }
+        if (!request.isNull("permits")) {
+            lock = lock.withPermits(request.getInt("permits"));
+        }
         if (!request.isNull("hold_at_most")) {
             lock = lock.withHoldAtMost(Duration.ofMillis(request.getLong("hold_at_most")));
         }

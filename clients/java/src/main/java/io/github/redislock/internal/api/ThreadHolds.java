@@ -20,10 +20,10 @@ public final class ThreadHolds {
     private static final String PROCESS = ManagementFactory.getRuntimeMXBean().getName();
 
     /**
-     * A lease, the limit with which it was granted, and the limit of each entry that has yet to be
-     * unlocked.
+     * A lease, the limit and the permits with which it was granted, and the limit of each entry
+     * that has yet to be unlocked.
      */
-    public record Hold(Lease lease, int grantedLimit, List<Integer> entries) {}
+    public record Hold(Lease lease, int grantedLimit, int permits, List<Integer> entries) {}
 
     /** A way into a lock: by one key with a limit, or by several keys. */
     public record Entry(List<String> keys, int limit) {

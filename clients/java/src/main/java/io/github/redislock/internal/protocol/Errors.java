@@ -45,6 +45,12 @@ public final class Errors {
             return new LockException(
                     "the redis-lock module is not loaded: " + hint + failure.getMessage(), failure);
         }
+        if (String.valueOf(failure.getMessage()).startsWith("ERR unknown option 'PERMITS'")) {
+            return new LockException(
+                    "the server cannot grant several permits at once: upgrade the redis-lock module"
+                            + " to 0.1.7 or later",
+                    failure);
+        }
         if (failure instanceof Error) {
             return new LockException("the Redis client failed: " + failure, failure);
         }

@@ -37,6 +37,9 @@ public record Request(Priority priority, String command, Key key, List<Object> a
         } else if (settings.limit() > 1) {
             arguments.addAll(List.of("LIMIT", settings.limit()));
         }
+        if (settings.permits() > 1) {
+            arguments.addAll(List.of("PERMITS", settings.permits()));
+        }
         return new Request(Priority.ACQUISITION, "LOCK.ACQUIRE", key, arguments);
     }
 

@@ -8,6 +8,7 @@ import java.util.concurrent.TimeUnit;
  * The settings of one lock.
  *
  * @param limit how many may hold the lock; {@link Integer#MAX_VALUE} stands for any number
+ * @param permits how much of the limit one hold takes
  * @param maximumHold the nanoseconds after the grant at which the lock ends, or {@link
  *     Protocol#FOREVER}
  * @param failoverTimeout how long a try or a release goes on through a stall, or 0 if it is not set
@@ -19,6 +20,7 @@ public record Settings(
         Duration lease,
         Duration keep,
         int limit,
+        int permits,
         boolean isFixed,
         Duration minimumHold,
         long maximumHold,
@@ -26,6 +28,7 @@ public record Settings(
         boolean followsMaxTtl,
         long maxTtl) {
     public Settings {
+        requirePermits(permits, limit);
         Objects.requireNonNull(minimumHold, "holdAtLeast must be a Duration, not null");
         if (minimumHold.isNegative() || minimumHold.compareTo(lease) > 0) {
             throw new IllegalArgumentException(
@@ -41,12 +44,28 @@ public record Settings(
         }
     }
 
+    /** Throws unless a lock with this limit can have a hold of this many permits. */
+    public static void requirePermits(int permits, int limit) {
+        if (permits < 1) {
+            throw new IllegalArgumentException("permits must be at least 1, not " + permits);
+        }
+        if (permits > 1 && (limit == 1 || limit == Integer.MAX_VALUE)) {
+            throw new IllegalArgumentException(
+                    "permits are for a semaphore: set a limit of at least " + permits);
+        }
+        if (permits > limit) {
+            throw new IllegalArgumentException(
+                    "permits must be at most the limit of %d, not %d".formatted(limit, permits));
+        }
+    }
+
     /** Returns the settings of a renewed lock. */
     public static Settings of(Duration lease, Duration keep, int limit) {
         return new Settings(
                 lease,
                 keep,
                 limit,
+                1,
                 false,
                 Duration.ZERO,
                 Protocol.FOREVER,
@@ -80,7 +99,21 @@ public record Settings(
 
     public Settings withFixedLease(Duration ttl) {
         return new Settings(
-                ttl, keep, limit, true, minimumHold, maximumHold, failoverTimeout, false, maxTtl);
+                ttl, keep, limit, permits, true, minimumHold, maximumHold, failoverTimeout, false, maxTtl);
+    }
+
+    public Settings withPermits(int count) {
+        return new Settings(
+                lease,
+                keep,
+                limit,
+                count,
+                isFixed,
+                minimumHold,
+                maximumHold,
+                failoverTimeout,
+                followsMaxTtl,
+                maxTtl);
     }
 
     public Settings withMinimumHold(Duration time) {
@@ -88,6 +121,7 @@ public record Settings(
                 lease,
                 keep,
                 limit,
+                permits,
                 isFixed,
                 time,
                 maximumHold,
@@ -101,6 +135,7 @@ public record Settings(
                 lease,
                 keep,
                 limit,
+                permits,
                 isFixed,
                 minimumHold,
                 Protocol.nanos(time),
@@ -122,6 +157,7 @@ public record Settings(
                 lease,
                 keep,
                 limit,
+                permits,
                 isFixed,
                 minimumHold,
                 maximumHold,
@@ -136,6 +172,7 @@ public record Settings(
                 lease,
                 keep,
                 limit,
+                permits,
                 isFixed,
                 minimumHold,
                 maximumHold,

@@ -14,6 +14,7 @@ final class Arguments {
     private static final int MAX_OWNER_BYTES = 512;
     private static final long MAX_NUMBER = (1L << 53) - 1;
     private static final long MAX_LIMIT = (1L << 32) - 1;
+    private static final long MAX_PERMITS = 1000;
     private static final long MAX_KEEP_MILLIS = 60_000;
 
     private final List<byte[]> bytes;
@@ -39,7 +40,17 @@ final class Arguments {
                 required("REQID"),
                 isReader || limit.isPresent(),
                 limit.orElse(isReader ? Long.MAX_VALUE : 1),
+                permits(limit),
                 ttl());
+    }
+
+    private long permits(Optional<Long> limit) {
+        Optional<Long> permits =
+                option("PERMITS").map(word -> number("permits", word, 1, MAX_PERMITS));
+        if (permits.orElse(0L) > limit.orElse(0L)) {
+            throw error("PERMITS needs a LIMIT that is at least as large");
+        }
+        return permits.orElse(1L);
     }
 
     String owner() {

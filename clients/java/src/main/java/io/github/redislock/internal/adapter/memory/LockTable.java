@@ -27,7 +27,7 @@ final class LockTable {
     private static final long MEMORY = TimeUnit.SECONDS.toNanos(30);
 
     /** A request for a lock. The limit is 1 for an exclusive one. */
-    record Ask(String key, String owner, String id, boolean isShared, long limit, long ttl) {
+    record Ask(String key, String owner, String id, boolean isShared, long limit, long permits, long ttl) {
         List<String> name() {
             return List.of(key, owner, id);
         }
@@ -154,7 +154,7 @@ final class LockTable {
 
     /** Returns false if the key is held. */
     boolean occupy(String key, long now) {
-        Ask ask = new Ask(key, "somebody else", Protocol.randomId(), false, 1, Protocol.FOREVER);
+        Ask ask = new Ask(key, "somebody else", Protocol.randomId(), false, 1, 1, Protocol.FOREVER);
         return acquire(ask, now).isPresent();
     }
 
@@ -183,7 +183,7 @@ final class LockTable {
     }
 
     private static boolean fits(Ask ask, List<Hold> holders) {
-        return holders.size() < ask.limit
+        return holders.stream().mapToLong(hold -> hold.ask.permits).sum() + ask.permits <= ask.limit
                 && holders.stream()
                         .allMatch(
                                 hold ->

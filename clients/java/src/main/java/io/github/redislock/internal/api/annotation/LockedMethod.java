@@ -3,6 +3,7 @@ package io.github.redislock.internal.api.annotation;
 import io.github.redislock.LockOptions;
 import io.github.redislock.WithLock;
 import io.github.redislock.internal.protocol.Protocol;
+import io.github.redislock.internal.protocol.Settings;
 
 import java.lang.reflect.Method;
 import java.time.Duration;
@@ -29,6 +30,7 @@ public final class LockedMethod {
     private final String name;
     private final List<KeyTemplate> keys;
     private final LockOptions options;
+    private final int permits;
     private final long waitNanos;
     private final boolean returnsFuture;
 
@@ -43,6 +45,8 @@ public final class LockedMethod {
                             .map(key -> new KeyTemplate(key, method, properties))
                             .toList();
             options = optionsOf(annotation, properties);
+            permits = annotation.permits();
+            Settings.requirePermits(permits, options.limit());
             waitNanos =
                     annotation.waitAtMost().isEmpty()
                             ? Protocol.FOREVER
@@ -62,6 +66,10 @@ public final class LockedMethod {
 
     public LockOptions options() {
         return options;
+    }
+
+    public int permits() {
+        return permits;
     }
 
     public long waitNanos() {
