@@ -1,5 +1,6 @@
 """Starts two instances of the shop, and sends them more buyers than there are tickets."""
 
+import json
 import re
 import subprocess
 import tempfile
@@ -47,6 +48,14 @@ def order(port: int) -> tuple[int, bytes]:
         return response.status, response.read()
 
 
+def grants(port: int) -> int:
+    """Returns how many locks an instance was granted, according to its metrics."""
+    with closing(HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_S)) as connection:
+        connection.request("GET", "/actuator/metrics/redis.lock.wait?tag=outcome:granted")
+        measurements = json.load(connection.getresponse())["measurements"]
+    return next(int(each["value"]) for each in measurements if each["statistic"] == "COUNT")
+
+
 def main() -> None:
     with (
         tempfile.TemporaryDirectory() as folder,
@@ -60,6 +69,7 @@ def main() -> None:
         print(f"{len(left)} tickets sold, {statuses[HTTPStatus.CONFLICT]} buyers came too late")
         assert statuses[HTTPStatus.CONFLICT] == BUYERS - TICKETS, statuses
         assert left == list(range(TICKETS)), left
+        assert grants(first) + grants(second) == BUYERS
 
 
 if __name__ == "__main__":
