@@ -22,8 +22,11 @@ class ReadmeTest {
             import io.github.redislock.*;
             import io.github.redislock.testing.MemoryServer;
             import io.lettuce.core.RedisClient;
+            import io.opentelemetry.api.OpenTelemetry;
+            import io.opentelemetry.api.trace.Tracer;
             import java.io.UncheckedIOException;
             import java.time.Duration;
+            import java.time.Instant;
             import java.util.List;
             import java.util.Map;
             import java.util.concurrent.CompletableFuture;
@@ -34,6 +37,7 @@ class ReadmeTest {
             import static org.junit.jupiter.api.Assertions.*;
 
             public class Example implements java.util.concurrent.Callable<String> {
+                private final Tracer tracer = OpenTelemetry.noop().getTracer("example");
                 private String done = "";
 
                 private void ship(int order, long token) {
@@ -79,7 +83,7 @@ class ReadmeTest {
             Callable<?> example = (Callable<?>) loader.loadClass("Example").getConstructor().newInstance();
             assertEquals(
                     "17 shipped, 18 shipped, report written, 17 shipped, report written, transferred, 19 shipped, "
-                            + "report written, 23 shipped, 17 shipped, report written, 21 shipped, 20 shipped, 22 shipped, 17 shipped, ",
+                            + "report written, report written, report written, 21 shipped, 20 shipped, 22 shipped, 17 shipped, ",
                     example.call());
         }
     }
