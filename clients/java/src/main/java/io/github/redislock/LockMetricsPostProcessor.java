@@ -1,7 +1,6 @@
 package io.github.redislock;
 
 import io.github.redislock.internal.api.LockMeters;
-
 import io.micrometer.core.instrument.MeterRegistry;
 
 import org.springframework.beans.factory.BeanFactory;

@@ -35,7 +35,8 @@ final class MethodHold {
         String name = keys.size() == 1 ? keys.get(0) : keys.toString();
         try {
             if (keys.size() == 1) {
-                RedisLock lock = locks.get(keys.get(0), method.options()).withPermits(method.permits());
+                RedisLock lock =
+                        locks.get(keys.get(0), method.options()).withPermits(method.permits());
                 if (lock.enterInterruptibly(method.waitNanos())) {
                     return new MethodHold(locks, lock, keys);
                 }

@@ -518,7 +518,11 @@ public final class RedisLock implements Lock {
                             settings.failoverTimeout(),
                             Thread.currentThread()::isAlive);
             List<Integer> entries = new ArrayList<>(List.of(options.limit()));
-            thread().byKey.put(key, new ThreadHolds.Hold(lease, options.limit(), settings.permits(), entries));
+            thread().byKey
+                    .put(
+                            key,
+                            new ThreadHolds.Hold(
+                                    lease, options.limit(), settings.permits(), entries));
         }
         return grant.isPresent();
     }

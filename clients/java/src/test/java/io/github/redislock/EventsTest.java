@@ -6,7 +6,6 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.redislock.testing.MemoryServer;
-
 import io.opentelemetry.api.trace.Span;
 import io.opentelemetry.api.trace.Tracer;
 import io.opentelemetry.context.Scope;
@@ -290,7 +289,8 @@ class EventsTest {
     void theReadmesListenerMakesEachWaitAChildOfTheRequest() throws Exception {
         String page = Files.readString(Path.of("README.md"));
         String example = page.substring(page.indexOf("locks.addListener(event")).split("```")[0];
-        String source = Files.readString(Path.of("src/test/java/io/github/redislock/EventsTest.java"));
+        String source =
+                Files.readString(Path.of("src/test/java/io/github/redislock/EventsTest.java"));
         assertTrue(source.replaceAll("\\s", "").contains(example.replaceAll("\\s", "")), example);
 
         InMemorySpanExporter exporter = InMemorySpanExporter.create();

@@ -8,7 +8,6 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import io.github.redislock.internal.api.AcquisitionObserver;
 import io.github.redislock.testing.MemoryServer;
 import io.github.redislock.testing.MemoryServerConfiguration;
-
 import io.micrometer.core.instrument.Meter;
 import io.micrometer.core.instrument.MeterRegistry;
 import io.micrometer.core.instrument.Timer;
@@ -126,7 +125,10 @@ class LockMetricsTest {
     void eachOfTheApplicationsOwnBeansIsMeasured() {
         context.registerBean("eager", RedisLocks.class, LockMetricsTest::inMemory);
         context.registerBean(
-                "lazy", RedisLocks.class, LockMetricsTest::inMemory, bean -> bean.setLazyInit(true));
+                "lazy",
+                RedisLocks.class,
+                LockMetricsTest::inMemory,
+                bean -> bean.setLazyInit(true));
         context.registerBean(MeterRegistry.class, () -> registry);
         start(Map.of(), Minimal.class);
         assertFalse(context.getBeanFactory().containsSingleton("lazy"));

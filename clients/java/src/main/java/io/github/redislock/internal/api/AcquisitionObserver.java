@@ -6,6 +6,7 @@ import io.github.redislock.internal.lease.Lease;
  * Reports how one acquisition ended. Call exactly one method, on a thread where the application's
  * listeners may block. No method throws.
  */
+@SuppressWarnings("PMD.UncommentedEmptyMethodBody") // NONE inherits the empty methods.
 public interface AcquisitionObserver {
     /** The observer of an acquisition that began while there was no listener. */
     AcquisitionObserver NONE = new AcquisitionObserver() {};

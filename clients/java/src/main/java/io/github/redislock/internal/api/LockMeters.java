@@ -3,7 +3,6 @@ package io.github.redislock.internal.api;
 import io.github.redislock.LockEvent;
 import io.github.redislock.LockEvent.Acquisition;
 import io.github.redislock.LockEvent.Hold;
-
 import io.micrometer.core.instrument.Counter;
 import io.micrometer.core.instrument.MeterRegistry;
 import io.micrometer.core.instrument.Timer;

@@ -1,6 +1,7 @@
 package io.github.redislock.internal.lease;
 
 /** Learns when a {@link Lease} ends, and whether a call of the application is waiting for that. */
+@SuppressWarnings("PMD.UncommentedEmptyMethodBody") // NONE inherits the empty methods.
 public interface HoldObserver {
     /** The observer of a lease that was acquired while there was no listener. */
     HoldObserver NONE = new HoldObserver() {};

@@ -115,8 +115,8 @@ public record Request(Priority priority, String command, Key key, List<Object> a
     }
 
     /**
-     * Returns the nanoseconds that a renewal asks for. An application can send any arguments through
-     * a connector, and a length that is not a number counts as endless.
+     * Returns the nanoseconds that a renewal asks for. An application can send any arguments
+     * through a connector, and a length that is not a number counts as endless.
      */
     public long renewalLength() {
         return arguments.size() > 1 && arguments.get(1) instanceof Number millis

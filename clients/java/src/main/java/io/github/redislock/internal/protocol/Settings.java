@@ -99,7 +99,16 @@ public record Settings(
 
     public Settings withFixedLease(Duration ttl) {
         return new Settings(
-                ttl, keep, limit, permits, true, minimumHold, maximumHold, failoverTimeout, false, maxTtl);
+                ttl,
+                keep,
+                limit,
+                permits,
+                true,
+                minimumHold,
+                maximumHold,
+                failoverTimeout,
+                false,
+                maxTtl);
     }
 
     public Settings withPermits(int count) {

@@ -16,8 +16,8 @@ import java.util.function.Consumer;
 import java.util.stream.Stream;
 
 /**
- * The locks of a server, as docs/reference/commands.md describes them. It has no clock, thread or mutex.
- * Times are nanoseconds.
+ * The locks of a server, as docs/reference/commands.md describes them. It has no clock, thread or
+ * mutex. Times are nanoseconds.
  *
  * <p>No reply gets lost in memory, so it remembers no releases.
  */
@@ -27,7 +27,14 @@ final class LockTable {
     private static final long MEMORY = TimeUnit.SECONDS.toNanos(30);
 
     /** A request for a lock. The limit is 1 for an exclusive one. */
-    record Ask(String key, String owner, String id, boolean isShared, long limit, long permits, long ttl) {
+    record Ask(
+            String key,
+            String owner,
+            String id,
+            boolean isShared,
+            long limit,
+            long permits,
+            long ttl) {
         List<String> name() {
             return List.of(key, owner, id);
         }
