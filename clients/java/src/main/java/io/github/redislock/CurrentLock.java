@@ -2,15 +2,19 @@ package io.github.redislock;
 
 import java.util.Map;
 
-/** The lock of the innermost {@link WithLock} method that is running on this thread. */
+/**
+ * Gives the code inside a {@link WithLock} method access to its lock. If several annotated methods
+ * are running on this thread, the innermost one counts.
+ */
 public final class CurrentLock {
     private CurrentLock() {}
 
     /**
-     * Returns the {@linkplain RedisLock#token() fencing token}.
+     * Returns the {@linkplain RedisLock#token() fencing token} of the method's lock.
      *
      * @throws LockException.Lost if the lock is no longer held
-     * @throws IllegalStateException if no such method is running, or if it has several keys
+     * @throws IllegalStateException if no {@link WithLock} method is running on this thread, or if
+     *     its lock has several keys
      */
     public static long token() {
         Map<String, Long> tokens = tokens();
@@ -21,10 +25,10 @@ public final class CurrentLock {
     }
 
     /**
-     * Returns the fencing token of each key.
+     * Returns the fencing token of each key that the method has locked.
      *
      * @throws LockException.Lost if any key is no longer held
-     * @throws IllegalStateException if no such method is running
+     * @throws IllegalStateException if no {@link WithLock} method is running on this thread
      */
     public static Map<String, Long> tokens() {
         return MethodHold.current().tokens();

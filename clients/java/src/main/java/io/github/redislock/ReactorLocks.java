@@ -39,7 +39,7 @@ public final class ReactorLocks {
     private final Duration wait;
     private final boolean finishesOnCancel;
 
-    /** Waits for each lock for as long as it takes. */
+    /** Creates an instance that waits for locks without a time limit. See {@link #withWait}. */
     public ReactorLocks(RedisLocks locks) {
         this(Objects.requireNonNull(locks, "locks"), Duration.ofNanos(Protocol.FOREVER), false);
     }
@@ -51,19 +51,21 @@ public final class ReactorLocks {
     }
 
     /**
-     * Returns a copy that fails with {@link LockException.Busy} after this wait. Zero asks once.
+     * Returns a copy that waits at most this long for a lock, and then signals {@link
+     * LockException.Busy}. With a wait of zero it asks the server once.
      */
     public ReactorLocks withWait(Duration wait) {
         return new ReactorLocks(locks, Objects.requireNonNull(wait, "wait"), finishesOnCancel);
     }
 
     /**
-     * Returns a copy whose {@code mono} lets work that has started run to its end after a
-     * cancellation, and releases only then. Otherwise a commit that is on its way can land after
-     * the next holder has read.
+     * Returns a copy that does not cancel running work when the subscriber cancels. The work runs
+     * to its end, and the lock is released only then. Without this setting, a commit that was
+     * already sent can take effect after the next holder has read the old data.
      *
-     * <p>A cancellation still ends a wait, and a loss still cancels the work. A failure after a
-     * cancellation is logged. The copy refuses {@code flux}, whose work may have no end.
+     * <p>A cancellation still ends the wait for the lock, and a loss of the lock still cancels the
+     * work. If the work fails after a cancellation, the failure is logged. The copy supports only
+     * {@code mono}, because the work of a {@code flux} may never end.
      */
     public ReactorLocks withFinishOnCancel() {
         return new ReactorLocks(locks, wait, true);
@@ -74,7 +76,10 @@ public final class ReactorLocks {
         return mono(locks.get(key), work);
     }
 
-    /** Emits the work's value once the lock is released, and only if it was held until then. */
+    /**
+     * Runs the work under the lock, and emits its value after the release. If the lock was lost
+     * before that, the result is {@link LockException.Lost} instead.
+     */
     public <T> Mono<T> mono(RedisLock lock, Function<LockHandle, ? extends Mono<T>> work) {
         if (!finishesOnCancel) {
             return flux(lock, work).singleOrEmpty();
@@ -90,9 +95,10 @@ public final class ReactorLocks {
     }
 
     /**
-     * Emits the work's values as they come, and ends once the lock is released.
+     * Runs the work under the lock, and emits its values as they arrive. The flux completes after
+     * the lock has been released.
      *
-     * @throws IllegalStateException after {@link #withFinishOnCancel()}
+     * @throws IllegalStateException if this instance came from {@link #withFinishOnCancel()}
      */
     public <T> Flux<T> flux(RedisLock lock, Function<LockHandle, ? extends Publisher<T>> work) {
         Objects.requireNonNull(lock, "lock");
@@ -106,8 +112,8 @@ public final class ReactorLocks {
     }
 
     /**
-     * One subscription. It keeps the future of its grant, since Reactor drops a value that meets a
-     * cancellation.
+     * The state of one subscription. It keeps the future of the grant so that it can always release
+     * the lock: Reactor drops a value that arrives together with a cancellation.
      */
     private static final class Turn<T> {
         private final String key;
@@ -134,14 +140,18 @@ public final class ReactorLocks {
                     // Unlike doOnCancel, this runs after the work has been cancelled.
                     .doFinally(
                             signal -> {
-                                // A full scheduler drops the grant, and signals an error.
+                                // Give up also if the work never started: a full scheduler signals
+                                // an error after the lock was granted.
                                 if (signal == SignalType.CANCEL || !isDecided.get()) {
                                     giveUp(isDecided.getAndSet(true));
                                 }
                             });
         }
 
-        /** Subscribes to the work itself, so that a cancellation does not reach it. */
+        /**
+         * Runs the work in a separate subscription, which the subscriber's cancellation does not
+         * reach once the work has started.
+         */
         Mono<T> runToEnd(ContextView context) {
             return Mono.create(
                     sink -> {
@@ -169,8 +179,9 @@ public final class ReactorLocks {
         }
 
         /**
-         * Signals on one of the package's threads, where the subscriber may block. A future that is
-         * done already would signal on the current one: an event loop, or one that reports losses.
+         * Adapts the future so that it signals on one of the package's threads, where the
+         * subscriber may block. A completed future would otherwise signal on the current thread,
+         * which may be an event loop or a thread that runs {@code onLost} tasks.
          */
         private static <V> Mono<V> resultOf(CompletableFuture<V> future) {
             Thread current = Thread.currentThread();
@@ -193,11 +204,13 @@ public final class ReactorLocks {
                             .flatMap(
                                     wasHeld ->
                                             wasHeld ? Mono.empty() : Mono.error(held.lease.lost()))
-                            // Unlike flatMap, this asks for the result without any demand.
+                            // then() subscribes with unbounded demand, so the release's result
+                            // arrives even if the subscriber has requested nothing.
                             .then(Mono.empty());
             ElasticStart elastic = new ElasticStart();
             return elastic.run(start(held))
-                    // Work that a loss interrupts may fail before the loss is signalled.
+                    // Ignore errors after a loss: the loss interrupts the work, whose error could
+                    // otherwise arrive before LockException.Lost.
                     .onErrorResume(failure -> loss.isDone(), failure -> Mono.empty())
                     .takeUntilOther(Mono.fromFuture(loss))
                     .onErrorResume(
@@ -226,8 +239,8 @@ public final class ReactorLocks {
                 try {
                     (isDecided.getAndSet(true) ? Flux.<T>never() : whileHeld).subscribe(subscriber);
                 } catch (RuntimeException | Error fatal) {
-                    // Reactor throws some failures, such as a missing class, instead of signalling
-                    // them.
+                    // Reactor throws fatal errors, such as a missing class, instead of signalling
+                    // them, so no operator would release the lock.
                     held.releaseAsync();
                     throw fatal;
                 } finally {
@@ -237,8 +250,8 @@ public final class ReactorLocks {
         }
 
         /**
-         * Work that runs inside its subscription cannot be stopped, so it keeps the lock until
-         * then.
+         * Ends the wait, or releases the lock if it was granted. Work that blocks inside {@code
+         * subscribe} cannot be stopped, so the release waits until that call has returned.
          */
         private void giveUp(boolean hasStarted) {
             grant.cancel(false);

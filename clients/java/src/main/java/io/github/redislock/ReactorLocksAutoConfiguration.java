@@ -9,7 +9,10 @@ import org.springframework.context.annotation.Conditional;
 import org.springframework.context.annotation.Lazy;
 import org.springframework.core.Ordered;
 
-/** Gives a Spring Boot application that has Reactor its {@link ReactorLocks}. */
+/**
+ * Provides a {@link ReactorLocks} bean if the Spring Boot application has Reactor and a {@link
+ * RedisLocks} bean.
+ */
 @AutoConfiguration(after = RedisLocksAutoConfiguration.class)
 @AutoConfigureOrder(Ordered.LOWEST_PRECEDENCE)
 @ConditionalOnClass(name = "reactor.core.publisher.Mono")

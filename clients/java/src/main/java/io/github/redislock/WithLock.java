@@ -37,13 +37,18 @@ public @interface WithLock {
      */
     String waitAtMost() default "";
 
-    /** The {@linkplain LockOptions#ttl() lease}, written like {@link #waitAtMost()}. */
+    /**
+     * The length of the {@linkplain LockOptions#ttl() lease}, in the same format as {@link
+     * #waitAtMost()}. The lease is renewed until the release.
+     */
     String ttl() default "";
 
-    /** Whether any number of calls may hold the lock together, as readers. For one key only. */
+    /**
+     * Whether any number of calls may hold the lock together, as readers. This needs a single key.
+     */
     boolean shared() default false;
 
-    /** How many calls may hold the lock together, as with a semaphore. For one key only. */
+    /** The number of permits, which makes the lock a semaphore. This needs a single key. */
     int limit() default 1;
 
     /** How many of the {@link #limit()}'s permits each call takes, all at once. */

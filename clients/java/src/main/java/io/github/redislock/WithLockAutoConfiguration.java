@@ -12,11 +12,13 @@ import org.springframework.context.annotation.Role;
 import org.springframework.core.Ordered;
 
 /**
- * Makes {@link WithLock} work. Without Spring Boot, {@code @Import} this class.
+ * Registers the beans that implement {@link WithLock}. Without Spring Boot, {@code @Import} this
+ * class.
  *
- * <p>It has no conditions, so that an annotation without {@link RedisLocks} is an error instead of
- * being ignored. Beans without the annotation get no proxy, and an application that injects
- * advisors by type gets only its own.
+ * <p>This configuration is unconditional, so that an annotation in an application without {@link
+ * RedisLocks} fails at start-up instead of being ignored. Beans without the annotation get no
+ * proxy. The advisors are not autowire candidates, so an application that injects advisors by type
+ * receives only its own.
  */
 @AutoConfiguration
 @AutoConfigureOrder(Ordered.LOWEST_PRECEDENCE)
@@ -35,8 +37,9 @@ public class WithLockAutoConfiguration {
     }
 
     /**
-     * Test slices, and applications with {@code spring.aop.auto=false}, may create no proxies. If
-     * they have a creator of their own, a second one would apply its advisors again.
+     * Registers an auto-proxy creator if there is none, as in test slices or with {@code
+     * spring.aop.auto=false}. An existing creator is kept, because a second one would apply the
+     * application's advisors twice.
      */
     @Bean(name = "io.github.redislock.withLockProxies", autowireCandidate = false)
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
