@@ -4,7 +4,7 @@ import org.springframework.boot.autoconfigure.condition.AnyNestedCondition;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnSingleCandidate;
 
-/** Whether a Spring bean can inject {@link RedisLocks} by its type. */
+/** A Spring condition that matches if {@link RedisLocks} can be injected by type. */
 final class HasLocks extends AnyNestedCondition {
     HasLocks() {
         super(ConfigurationPhase.REGISTER_BEAN);
@@ -13,7 +13,10 @@ final class HasLocks extends AnyNestedCondition {
     @ConditionalOnSingleCandidate(RedisLocks.class)
     interface OneCandidate {}
 
-    /** A test's locks take the place of a primary bean only after the conditions are checked. */
+    /**
+     * Matches in tests with {@code MemoryServerConfiguration}. That class makes its bean the only
+     * primary one, but not until Spring has evaluated the conditions.
+     */
     @ConditionalOnBean(name = "io.github.redislock.memoryLocks")
     interface InMemory {}
 }

@@ -12,7 +12,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.locks.Lock;
 
-/** The lock of one call of a {@link WithLock} method. */
+/** The lock that is held for one call of a {@link WithLock} method. */
 final class MethodHold {
     private static final ThreadLocal<MethodHold> CURRENT = new ThreadLocal<>();
 
@@ -20,8 +20,8 @@ final class MethodHold {
     private final Lock lock;
 
     /**
-     * The call's own leases. After a loss the thread may lock a key anew, so asking the lock would
-     * hide that loss.
+     * The leases that this call entered. After a loss the thread may lock the same key again, and
+     * the {@link Lock} would then report the new lease as held and hide the loss.
      */
     private final Map<String, Lease> leases = new LinkedHashMap<>();
 
@@ -47,7 +47,8 @@ final class MethodHold {
                 }
             }
         } catch (InterruptedException interrupted) {
-            // The method need not declare this exception.
+            // The annotated method may not declare InterruptedException, so keep the flag set and
+            // throw an unchecked exception.
             Thread.currentThread().interrupt();
             throw new LockException("interrupted while waiting for the lock " + name, interrupted);
         }
@@ -65,7 +66,10 @@ final class MethodHold {
         return hold;
     }
 
-    /** Runs the call with this as the current hold, and throws if the lock was lost meanwhile. */
+    /**
+     * Invokes the method while {@link CurrentLock} refers to this hold. Throws if the lock was lost
+     * by the time the method returns.
+     */
     Object proceed(MethodInvocation call) throws Throwable {
         MethodHold outer = CURRENT.get();
         CURRENT.set(this);
@@ -97,8 +101,8 @@ final class MethodHold {
         if (thread.equals(Thread.currentThread())) {
             lock.unlock();
         } else {
-            // JTA may end a transaction on another thread, which cannot unlock. The leases would
-            // otherwise be renewed for as long as the holder's thread lives.
+            // JTA may end a transaction on another thread, where unlock() would throw. Release the
+            // leases directly, or they would be renewed for as long as the locking thread lives.
             leases.values().forEach(lease -> lease.release(Caller.NONE));
         }
     }

@@ -3,14 +3,17 @@ package io.github.redislock;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
-/** Ties a {@link MethodHold} to the thread's transaction. Only this class needs spring-tx. */
+/**
+ * Ties a {@link MethodHold} to the thread's transaction. This is a separate class so that {@link
+ * WithLock} also works without spring-tx on the class path.
+ */
 final class Transactions {
     private Transactions() {}
 
     /**
-     * Whether a transaction is open, and will still call {@code afterCompletion}. During that
-     * callback, where {@code @TransactionalEventListener} runs, Spring still reports a transaction
-     * but has ended its synchronization.
+     * Returns whether a transaction is open and still accepts synchronizations. During {@code
+     * afterCompletion}, where a {@code @TransactionalEventListener} runs, Spring reports an active
+     * transaction but accepts none.
      */
     static boolean isOpen() {
         return TransactionSynchronizationManager.isActualTransactionActive()

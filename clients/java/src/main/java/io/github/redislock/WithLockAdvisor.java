@@ -18,8 +18,9 @@ import org.springframework.core.Ordered;
 import org.springframework.util.ClassUtils;
 
 /**
- * What {@link WithLock} does at start-up and around each call. Spring creates advisors very early,
- * when injecting anything by type would also create the application's factory beans.
+ * Implements {@link WithLock}: checks the annotated methods at start-up, and locks around each
+ * call. It looks up {@link RedisLocks} late instead of injecting it. Spring creates advisors very
+ * early, and an injection by type would then create the application's factory beans too.
  */
 @SuppressWarnings("serial")
 final class WithLockAdvisor extends DefaultPointcutAdvisor
@@ -39,8 +40,9 @@ final class WithLockAdvisor extends DefaultPointcutAdvisor
     WithLockAdvisor() {
         setPointcut(methods);
         setAdvice((MethodInterceptor) this::callLocked);
-        // Just outside the transaction, which has the lowest precedence by default. Spring Retry
-        // has this order too and is registered earlier, so each attempt locks anew.
+        // Run just outside the transaction advisor, which has the lowest precedence by default.
+        // Spring Retry's advisor has the same order as this one but is registered earlier, so it
+        // runs further out, and each retry acquires the lock again.
         setOrder(Ordered.LOWEST_PRECEDENCE - 1);
     }
 
@@ -49,7 +51,10 @@ final class WithLockAdvisor extends DefaultPointcutAdvisor
         beans = (ConfigurableListableBeanFactory) factory;
     }
 
-    /** Checks lazy beans too, and creates the locks only if a bean needs them. */
+    /**
+     * Validates the annotated methods of all beans, including lazy ones. The {@link RedisLocks}
+     * bean is created here only if such a method exists.
+     */
     @Override
     public void afterSingletonsInstantiated() {
         for (String name : beans.getBeanNamesForType(Object.class, true, false)) {
@@ -60,7 +65,8 @@ final class WithLockAdvisor extends DefaultPointcutAdvisor
             if (type != null) {
                 for (LockedMethod method : methods.of(type).values()) {
                     Prerequisites.require(beans, method);
-                    // Spring then closes the locks after the bean, and after its callers.
+                    // This dependency makes Spring close RedisLocks only after it has destroyed the
+                    // annotated bean and the beans that depend on it.
                     beans.registerDependentBean(locks(method).getBeanName(), name);
                 }
             }
@@ -86,7 +92,10 @@ final class WithLockAdvisor extends DefaultPointcutAdvisor
         return result;
     }
 
-    /** Defers the release after a failure too, since the caller may catch it and commit. */
+    /**
+     * Releases the lock now, or at the end of the caller's transaction if one is open. This also
+     * applies after an exception, because the caller may catch it and still commit.
+     */
     private static void finish(MethodHold hold) {
         if (isInTransaction()) {
             Transactions.checkBeforeCommit(hold);
@@ -116,8 +125,9 @@ final class WithLockAdvisor extends DefaultPointcutAdvisor
     }
 
     /**
-     * Makes a loss roll back the method's own transaction. This runs inside that transaction, whose
-     * advisor has the same order and is registered earlier.
+     * Makes a lost lock roll back the transaction that the annotated method itself began. This
+     * advisor runs inside that transaction, because the transaction advisor has the same order and
+     * is registered earlier.
      */
     static final class CommitCheck extends DefaultPointcutAdvisor implements BeanFactoryAware {
         CommitCheck() {

@@ -11,16 +11,20 @@ import java.util.Deque;
 import java.util.concurrent.TimeUnit;
 
 /**
- * Keeps releasing the attempts whose coordinator failed. A coordinator that was cut off can grant
- * such an attempt when it returns, before TCP tells it that the connection is closed. No reply to a
- * release rules that out, so each release is repeated for a fixed time.
+ * Repeatedly sends a release for each acquire request whose coordinator failed. A coordinator that
+ * was cut off from the network can still grant such a request when it returns, before TCP tells it
+ * that the connection is closed. No reply to a release rules that out, so each release is repeated
+ * for a fixed time.
  */
 final class RepeatedReleases {
     static final long DURATION = TimeUnit.MINUTES.toNanos(2);
     static final int MAX_ENTRIES = 1024;
     private static final int MAX_IN_FLIGHT = 8;
 
-    /** Short, since the abandoned waits for one key are granted in turn and their delays add up. */
+    /**
+     * The minimum pause between rounds. It is short because the abandoned requests for one key are
+     * granted one after another, and each blocks the lock until the next round.
+     */
     static final long SHORTEST_PAUSE = TimeUnit.MILLISECONDS.toNanos(500);
 
     private static final long PAUSE_PER_ENTRY = TimeUnit.MILLISECONDS.toNanos(2);
@@ -42,7 +46,10 @@ final class RepeatedReleases {
         scheduler = quorum.scheduler();
     }
 
-    /** The release must name an owner that no other attempt uses. */
+    /**
+     * Starts to repeat a release. Its owner must belong to the abandoned request alone, or the
+     * release could end another request's hold.
+     */
     synchronized void add(Request release) {
         if (entries.size() == MAX_ENTRIES) {
             entries.removeFirst();
@@ -77,12 +84,16 @@ final class RepeatedReleases {
         if (entry != null) {
             Attempt attempt = quorum.send(entry.release(), Protocol.ATTEMPT_TIMEOUT);
             quorum.keepConnectedUntil(attempt.reply);
-            // Not on this stack, which would grow with each request that fails at once.
+            // Continue on the timer: a direct call would recurse for each request that fails
+            // immediately.
             attempt.reply.whenComplete((reply, failure) -> scheduler.after(0, this::sendNext));
         }
     }
 
-    /** Returns null at the end of the round. The last sender to retire schedules the next round. */
+    /**
+     * Returns the next entry to send, or null if the round has none left. The last sender that
+     * receives null schedules the next round.
+     */
     private synchronized Entry nextOrRetire(boolean isClosed) {
         if (isClosed) {
             entries.clear();
@@ -90,7 +101,7 @@ final class RepeatedReleases {
         }
         while (!unsent.isEmpty()) {
             Entry entry = unsent.removeFirst();
-            // A round with silent coordinators can outlast its entries.
+            // Skip expired entries: a round takes long if its requests time out.
             if (!scheduler.isPast(entry.end())) {
                 return entry;
             }

@@ -12,9 +12,10 @@ import java.util.ArrayDeque;
 import java.util.Deque;
 
 /**
- * Releases the attempts that ended in {@code NOQUORUM}. Their coordinator may have lost the nodes
- * after they voted, and then cannot undo the votes. In an outage every attempt ends like that, so
- * only one release is in flight, and a failure causes a pause.
+ * Sends a release for each acquire request that failed with {@code NOQUORUM}. The coordinator may
+ * have lost contact with the nodes after they voted, and then cannot undo their votes. During an
+ * outage every request fails this way, so only one release is in flight at a time, with a pause
+ * after each failure.
  */
 final class StrandedVotes {
     private final QuorumSession quorum;
@@ -27,7 +28,10 @@ final class StrandedVotes {
         scheduler = quorum.scheduler();
     }
 
-    /** A full list takes no more, since the first attempts of an outage have the votes. */
+    /**
+     * Queues a release. A full queue drops the new entry and keeps the old ones, because the first
+     * requests of an outage are the ones that received votes.
+     */
     synchronized void add(Request release, long ttl) {
         if (entries.size() < RepeatedReleases.MAX_ENTRIES) {
             long end = scheduler.now() + Math.min(ttl, RepeatedReleases.DURATION);
@@ -61,7 +65,7 @@ final class StrandedVotes {
     private synchronized void advance(boolean hasFailed) {
         Entry sent = entries.removeFirst();
         if (hasFailed) {
-            // The failure may be due to the key, so let the other attempts go first.
+            // The failure may concern only this key, so move the entry behind the others.
             entries.addLast(sent);
         }
         scheduler.after(hasFailed ? RepeatedReleases.SHORTEST_PAUSE : 0, this::sendFirst);

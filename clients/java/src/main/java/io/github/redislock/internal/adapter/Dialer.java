@@ -5,12 +5,15 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Supplier;
 
 /**
- * Opens connections, and remembers what is in their way. A caller's time can be over before the
- * Redis client gives up, as when a server without TLS waits for the end of what it takes for a
- * command.
+ * Opens connections, and remembers why the last attempt failed, so that a timeout can name the
+ * cause. A lock call can time out before the Redis client does. For example, a server without TLS
+ * takes a TLS handshake for an unfinished command, and never replies.
  */
 public final class Dialer {
-    /** The two look the same to a client. */
+    /**
+     * The message for a connection attempt that hangs. It names both causes, because a client
+     * cannot tell them apart.
+     */
     public static final String STALLED =
             "connecting has stalled: the server is silent, or the client begins a TLS handshake on"
                     + " a port without TLS";
@@ -18,7 +21,7 @@ public final class Dialer {
     private final AtomicInteger opening = new AtomicInteger();
     private volatile RuntimeException failure;
 
-    /** Blocks for as long as the Redis client does. */
+    /** Runs {@code connect} and records whether it failed. This adds no timeout of its own. */
     public <T> T open(Supplier<T> connect) {
         opening.incrementAndGet();
         try {
@@ -33,7 +36,7 @@ public final class Dialer {
         }
     }
 
-    /** Notes that the server can be reached, so that earlier failures explain nothing any more. */
+    /** Forgets the last failure, because the server has been reached since. */
     public void onReached() {
         failure = null;
     }

@@ -2,7 +2,9 @@ package io.github.redislock.internal.adapter;
 
 import java.util.function.Supplier;
 
-/** The steps between opening a resource and handing it to its owner. */
+/**
+ * Prevents a leak when an exception occurs between opening a resource and handing it to its owner.
+ */
 public final class SetUp {
     private SetUp() {}
 
@@ -11,7 +13,7 @@ public final class SetUp {
         try {
             return steps.get();
         } catch (RuntimeException | Error failure) {
-            // Errors too: an unsupported version of a client causes a LinkageError.
+            // Catch Error as well: an unsupported version of a Redis client causes a LinkageError.
             try {
                 close.run();
             } catch (RuntimeException unclosed) {

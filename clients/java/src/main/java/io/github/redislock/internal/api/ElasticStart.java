@@ -21,17 +21,21 @@ import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.TimeUnit;
 
 /**
- * Subscribes to work on Reactor's {@code boundedElastic}. Unlike {@code subscribeOn}, it keeps no
- * worker once that call has returned.
+ * Subscribes to work on Reactor's {@code boundedElastic} scheduler. Unlike {@code subscribeOn},
+ * this does not keep a worker reserved after {@code subscribe} has returned.
  *
- * <p>That scheduler ties a task to one thread at once. In a burst it may pick a thread that blocks
- * for long, although the others are idle a moment later. So a start that is late is scheduled
- * again, and the first task to run takes it.
+ * <p>That scheduler assigns each task to a thread as soon as it is submitted. In a burst it may
+ * pick a thread that stays blocked for long, while the others are idle a moment later. So if the
+ * work has not started in time, another task is submitted, and the first task to run starts the
+ * work.
  */
 public final class ElasticStart {
     private static final long FIRST_PATIENCE = TimeUnit.MILLISECONDS.toNanos(50);
 
-    /** Keeps the extra tasks few while all threads are really busy. */
+    /**
+     * Each further task is submitted after a delay this many times longer, so that few tasks pile
+     * up while all threads are busy.
+     */
     private static final int PATIENCE_FACTOR = 4;
 
     private final Disposable.Composite tasks = Disposables.composite();
@@ -42,7 +46,7 @@ public final class ElasticStart {
     /** The thread that is subscribing to the work, or null. */
     private volatile Thread runner;
 
-    /** Whether the runner is in the subscriber's {@code onNext}, and so outside the work. */
+    /** Whether {@link #runner} is executing the subscriber's {@code onNext} instead of the work. */
     private boolean isEmitting;
 
     private boolean isStopped;
@@ -51,8 +55,9 @@ public final class ElasticStart {
     private boolean isInterruptDecided;
 
     /**
-     * Serves one subscription. Cancelling it, as a loss does, interrupts work that blocks in its
-     * subscription. If that thread is in the subscriber's {@code onNext}, the interrupt follows it.
+     * Returns the work as a flux for a single subscriber. Cancelling the flux, as a lost lock does,
+     * interrupts work that blocks inside {@code subscribe}. If that thread is in the subscriber's
+     * {@code onNext}, the interrupt is delayed until {@code onNext} returns.
      */
     public <T> Flux<T> run(Publisher<T> work) {
         return Mono.<Boolean>create(
@@ -71,12 +76,14 @@ public final class ElasticStart {
     }
 
     /**
-     * Interrupts the work's thread even in the subscriber's {@code onNext}, unless that thread is
-     * the caller, as with {@code next()} or {@code take}.
+     * Interrupts the thread that runs the work, even if it is in the subscriber's {@code onNext}.
+     * This does nothing when called on that same thread, as happens with {@code next()} or {@code
+     * take}.
      */
     public synchronized void interrupt() {
-        // The runner must not dispose of the tasks either: if its own task is added only after
-        // that, the thread that adds it disposes of it, which is an interrupt.
+        // The runner must not call dispose(), even though Reactor spares a task that disposes of
+        // itself. If schedule() adds the runner's task afterwards, the adding thread disposes of
+        // it, and that interrupts the runner.
         if (!isInterruptDecided && !Thread.currentThread().equals(runner)) {
             tasks.dispose();
         }
@@ -91,7 +98,10 @@ public final class ElasticStart {
         }
     }
 
-    /** Returns false after a stop, whose interrupt may be pending. */
+    /**
+     * Marks the start of {@code onNext}. Returns false after {@link #stop}, whose interrupt may be
+     * pending and must not reach the subscriber.
+     */
     private synchronized boolean beginEmitting() {
         isEmitting = !isStopped;
         return isEmitting;
@@ -100,7 +110,8 @@ public final class ElasticStart {
     private synchronized void endEmitting() {
         isEmitting = false;
         if (isStopped && !isInterruptDecided) {
-            // Reactor does not interrupt a task that disposes itself.
+            // Deliver the interrupt that stop() postponed. Disposing of the task would not do that,
+            // because Reactor never interrupts the disposing thread.
             Thread.currentThread().interrupt();
         }
     }
@@ -109,7 +120,8 @@ public final class ElasticStart {
         try {
             tasks.add(Schedulers.boundedElastic().schedule(() -> startOnce(ready)));
         } catch (OutOfMemoryError noThread) {
-            // Reactor would throw an Error instead of signalling it, and the lock would stay held.
+            // Reactor rethrows an Error instead of signalling it, and then nothing would release
+            // the lock.
             throw new RejectedExecutionException("the process cannot start a thread", noThread);
         }
     }
@@ -133,13 +145,17 @@ public final class ElasticStart {
                     try {
                         schedule(ready);
                     } catch (RejectedExecutionException ignored) {
-                        // The scheduler is full. The first task keeps its place.
+                        // The scheduler's queue is full. The task that was submitted first will
+                        // still run.
                     }
                     repeatIfLate(ready, patience * PATIENCE_FACTOR);
                 });
     }
 
-    /** Marks the time that the runner spends in the subscriber's {@code onNext}. */
+    /**
+     * Records when the runner thread is inside the subscriber's {@code onNext}, so that a loss does
+     * not interrupt the subscriber's code.
+     */
     private final class Emitter<T> implements CoreSubscriber<T> {
         private final CoreSubscriber<? super T> subscriber;
 

@@ -7,11 +7,15 @@ import java.util.Map;
 import java.util.WeakHashMap;
 
 /**
- * The {@link ThreadHolds} of each thread. A plain thread-local would let a container's thread keep
- * the application's class loader for ever, so here the thread has only a weak reference.
+ * Stores the {@link ThreadHolds} of each thread. The thread-local holds only a weak reference. With
+ * a strong one, a pooled thread of a servlet container would keep the application's class loader
+ * alive after the application is undeployed.
  */
 public final class PerThread {
-    /** An entry goes when its thread has ended, since nothing else refers to its key. */
+    /**
+     * Keeps each {@link ThreadHolds} alive while its thread lives. Only the thread-local refers to
+     * an entry's key, so the entry is collected after the thread has ended.
+     */
     private final Map<Reference<ThreadHolds>, ThreadHolds> all =
             Collections.synchronizedMap(new WeakHashMap<>());
 

@@ -8,8 +8,9 @@ import java.util.HexFormat;
 import java.util.concurrent.atomic.AtomicLong;
 
 /**
- * Ids that cannot be guessed, made without I/O. Requests start on event loops, and {@link
- * java.util.UUID#randomUUID()} reads a file of the system each time.
+ * Generates unguessable ids without I/O, by hashing a secret with a counter. Requests can start on
+ * an event loop, where {@link java.util.UUID#randomUUID()} would block on the system's random
+ * device.
  */
 final class RandomIds {
     private static final int ID_BYTES = 16;
@@ -24,8 +25,9 @@ final class RandomIds {
 
     /** Returns 32 hexadecimal digits. */
     static String next() {
-        // Processes that were restored from one snapshot share the secret and the count. Restored
-        // virtual machines also resume one monotonic clock, but not one time of day.
+        // Include both clocks. Processes that were restored from one snapshot share the secret and
+        // the counter. Restored virtual machines share the monotonic clock too, but their wall
+        // clocks differ.
         byte[] input =
                 ByteBuffer.allocate(SECRET.length + 3 * Long.BYTES)
                         .put(SECRET)

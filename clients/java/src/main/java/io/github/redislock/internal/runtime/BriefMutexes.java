@@ -4,9 +4,10 @@ import reactor.blockhound.BlockHound;
 import reactor.blockhound.integration.BlockHoundIntegration;
 
 /**
- * Tells BlockHound that handing a task to one of the JDK's executors, or cancelling a timer, is no
- * blocking call. Each takes a mutex for a moment, which BlockHound reports if two threads meet
- * there. Reactor declares the same for its own timers. Only BlockHound loads this class.
+ * Tells BlockHound not to report the submission of a task to a JDK executor, or the cancellation of
+ * a timer. Each takes a mutex for a moment, which BlockHound reports as blocking when two threads
+ * contend for it. Reactor makes the same exception for its own timers. Only BlockHound loads this
+ * class.
  */
 public final class BriefMutexes implements BlockHoundIntegration {
     @Override

@@ -39,13 +39,19 @@ final class Workers {
         }
     }
 
-    /** Returns false, and drops the task, if it would have to wait for a thread. */
+    /**
+     * Starts the task if a thread is available now. Otherwise this returns false, and does not
+     * queue the task.
+     */
     boolean tryExecute(Runnable task) {
-        // The JVM logs each failed start, so only the timer tries while there is a backlog.
+        // While there is a backlog, leave new threads to retry(): the JVM logs every failure to
+        // start one.
         return backlog.isEmpty() && start(task);
     }
 
-    /** Returns why tasks are waiting for a thread, if any are. */
+    /**
+     * Returns the error from the last failure to start a thread, or nothing if no task is waiting.
+     */
     Optional<Throwable> shortage() {
         return backlog.isEmpty() ? Optional.empty() : Optional.of(startFailure);
     }
@@ -56,7 +62,8 @@ final class Workers {
             pool.setCorePoolSize(threads);
             pool.prestartAllCoreThreads();
         } catch (OutOfMemoryError noThread) {
-            // Below its core size, the pool would try a new thread instead of an idle one.
+            // Lower the core size again. Below that size, the pool tries to start a new thread for
+            // each task instead of using an idle one.
             pool.setCorePoolSize(pool.getPoolSize());
         }
     }

@@ -17,8 +17,9 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 
 /**
- * Warns when a lock has the name of a key with data, which otherwise looks like a hang. Checks run
- * in the background, one at a time, and their failures are ignored.
+ * Warns if a lock's key holds other data that never expires. A caller would otherwise wait for that
+ * lock for ever, with no hint why. The checks run in the background, one at a time, and a failed
+ * check is not reported.
  */
 public final class KeyCheck {
     /** How long a caller waits before its key is checked. */
@@ -30,7 +31,7 @@ public final class KeyCheck {
     private final Transport transport;
     private final Scheduler scheduler;
 
-    /** The keys that were checked lately, and whether each got a warning. */
+    /** The recently checked keys, each with whether a warning was logged for it. */
     private final Map<ByteBuffer, Boolean> warned = new HashMap<>();
 
     private final Deque<Key> queue = new ArrayDeque<>();
@@ -42,11 +43,15 @@ public final class KeyCheck {
         this.transport = transport;
         scheduler = transport.scheduler;
         forgetTime = scheduler.now();
-        // An application's connector carries only integer replies.
+        // A custom RedisConnector returns only integers, so it cannot deliver the reply to
+        // LOCK.INFO.
         isDisabled = transport.adapter instanceof CustomAdapter;
     }
 
-    /** Checks the key, unless it or too many others were checked lately. */
+    /**
+     * Queues a check of the key. This does nothing if the key was checked recently, or if {@link
+     * #MAX_KEYS} keys are on record already.
+     */
     public synchronized void request(Key key) {
         if (scheduler.isPast(forgetTime) && !isRunning) {
             warned.values().removeIf(wasWarned -> !wasWarned);

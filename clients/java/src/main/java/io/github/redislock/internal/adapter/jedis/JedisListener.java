@@ -5,8 +5,8 @@ import io.github.redislock.internal.adapter.Subscription;
 import redis.clients.jedis.JedisPubSub;
 
 /**
- * Reads one subscription. Other threads write to its connection only while they hold this object's
- * monitor.
+ * Receives the messages of one subscription from Jedis. Other threads may write to the subscribed
+ * connection only while they hold this object's monitor.
  */
 final class JedisListener extends JedisPubSub {
     private final Subscription subscription;
@@ -17,8 +17,8 @@ final class JedisListener extends JedisPubSub {
     }
 
     /**
-     * Unsubscribes once. Jedis returns a borrowed connection after the first reply, and would give
-     * a second one to the pool's next request.
+     * Sends {@code UNSUBSCRIBE} at most once. Jedis returns a borrowed connection to its pool after
+     * the first reply, so the pool's next user would read the reply to a second one.
      */
     synchronized void end() {
         if (isSubscribed() && !isEnding) {
@@ -27,14 +27,15 @@ final class JedisListener extends JedisPubSub {
         }
     }
 
-    /** Notes that the connection is no longer this listener's. */
+    /** Prevents further writes, because the connection no longer belongs to this listener. */
     synchronized void detach() {
         isEnding = true;
     }
 
     @Override
     public void onSubscribe(String channel, int count) {
-        // Jedis reopens a connection that was closed just before it subscribed.
+        // Closing the socket just before SUBSCRIBE does not stop Jedis, which reconnects. A
+        // subscription that is already closed must therefore unsubscribe here.
         if (subscription.isClosed()) {
             end();
         } else if (subscription.isConfirmed()) {
@@ -45,7 +46,8 @@ final class JedisListener extends JedisPubSub {
     }
 
     /**
-     * Waits for the thread that has unsubscribed, which may not have left the output buffer yet.
+     * Takes the monitor, and so waits for the thread in {@link #end}. That thread may still be
+     * using the connection's output buffer when the reply arrives.
      */
     @Override
     public void onUnsubscribe(String channel, int count) {

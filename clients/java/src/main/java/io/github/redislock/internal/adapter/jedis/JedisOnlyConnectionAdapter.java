@@ -11,7 +11,10 @@ import redis.clients.jedis.Connection;
 import java.util.Iterator;
 import java.util.List;
 
-/** Jedis over one connection that cannot be copied. The package's threads take turns on it. */
+/**
+ * The adapter for a Jedis client with a single connection, if the package cannot open a second one
+ * like it. The package's threads take turns on the application's connection.
+ */
 final class JedisOnlyConnectionAdapter implements Adapter, Adapter.Server {
     private final Connection connection;
     private final JedisCommands commands;
@@ -62,13 +65,13 @@ final class JedisOnlyConnectionAdapter implements Adapter, Adapter.Server {
 
     private List<Object> execute(List<Attempt> attempts) {
         synchronized (connection) {
-            // Jedis would open a new socket, without the login and in database 0.
+            // Fail here, or Jedis would reconnect without authentication and in database 0.
             if (connection.isBroken() || !connection.isConnected()) {
                 throw new LockException(
                         "the only connection of the Jedis client is broken or closed", null);
             }
             int timeout = connection.getSoTimeout();
-            // A timeout of Jedis's own would break the connection for good.
+            // Disable the read timeout: after one, Jedis marks the connection as broken for good.
             connection.setSoTimeout(0);
             attempts.forEach(attempt -> connection.sendCommand(commands.build(attempt.request)));
             List<Object> replies = connection.getMany(attempts.size());

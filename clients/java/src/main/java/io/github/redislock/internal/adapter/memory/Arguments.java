@@ -9,7 +9,10 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
 
-/** The words after a request's key, checked as by a server with default settings. */
+/**
+ * Parses the arguments that follow a request's key, and rejects those that a server with default
+ * settings would reject.
+ */
 final class Arguments {
     private static final int MAX_OWNER_BYTES = 512;
     private static final long MAX_NUMBER = (1L << 53) - 1;
@@ -60,12 +63,15 @@ final class Arguments {
         return words.get(0);
     }
 
-    /** Returns nanoseconds. */
+    /** Returns the requested length of the lease, in nanoseconds. */
     long ttl() {
         return nanos(number("ttl", words.get(1), 1, MAX_NUMBER));
     }
 
-    /** Returns nanoseconds, or nothing for a request that does not queue. */
+    /**
+     * Returns the time of the {@code QUEUE} option in nanoseconds, or nothing if the option is
+     * absent.
+     */
     Optional<Long> keep() {
         Optional<Long> millis = option("QUEUE").map(word -> number("keep", word, 0, MAX_NUMBER));
         if (millis.orElse(0L) > MAX_KEEP_MILLIS) {
@@ -84,7 +90,10 @@ final class Arguments {
                         () -> new UnsupportedOperationException("a MemoryServer needs " + name));
     }
 
-    /** The first word is the owner, whatever it looks like. */
+    /**
+     * Returns the value of an option. Index 0 is skipped, because it holds the owner, which may be
+     * spelled like an option.
+     */
     private Optional<String> option(String name) {
         int index = words.lastIndexOf(name);
         return index > 0 ? Optional.of(words.get(index + 1)) : Optional.empty();

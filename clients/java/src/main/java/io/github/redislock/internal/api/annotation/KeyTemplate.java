@@ -31,14 +31,20 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /**
- * A key such as {@code stock:#{#item}}. It is parsed once, before any call, so an argument is only
- * ever the value of a variable.
+ * The template of a lock's key, such as {@code stock:#{#item}}. It is parsed once, before any call,
+ * so a method argument is only ever a value and is never parsed as an expression.
  */
 final class KeyTemplate {
-    /** A variable in the style of {@code @Cacheable}, of a URL's template, or of Kotlin. */
+    /**
+     * Matches a variable in another syntax: {@code #item} as in {@code @Cacheable}, <code>{item}
+     * </code> as in a URL template, or {@code $item} as in Kotlin.
+     */
     private static final Pattern STRAY_VARIABLE = Pattern.compile("([#{$])(\\p{Alpha}[\\w.]*)");
 
-    /** An argument in the style of {@code MessageFormat}, a logger or {@code String.format}. */
+    /**
+     * Matches a placeholder in the syntax of {@code MessageFormat}, of a logger or of {@code
+     * String.format}.
+     */
     private static final Pattern STRAY_POSITION =
             Pattern.compile("\\{\\d?}|%(\\d\\$)?\\d*[sd](?!\\p{Alpha})");
 
@@ -48,10 +54,10 @@ final class KeyTemplate {
     private final List<Expression> parts;
     private final Class<?>[] types;
 
-    /** Null if the class was compiled without them. */
+    /** The names of the method's parameters, or null if the class was compiled without them. */
     private final String[] names;
 
-    /** The position of the parameter for each variable. */
+    /** Maps each variable that an expression may use to the index of its parameter. */
     private final Map<String, Integer> variables = new HashMap<>();
 
     KeyTemplate(String written, Method method, UnaryOperator<String> properties) {
@@ -152,7 +158,10 @@ final class KeyTemplate {
         }
     }
 
-    /** Refuses text that was meant as a variable, and would give all calls the same lock. */
+    /**
+     * Rejects literal text that looks like a mistyped variable, because all calls would then share
+     * one lock.
+     */
     private void checkText(String text, boolean isConstant) {
         Matcher stray = STRAY_VARIABLE.matcher(text);
         while (stray.find()) {
@@ -182,7 +191,7 @@ final class KeyTemplate {
         return variables.containsKey(path.split("\\.", 2)[0]);
     }
 
-    /** Advises only expressions over parameters that the method has. */
+    /** Returns the advice for an error message. It suggests only parameters that the method has. */
     private String remedyFor(String path) {
         if (startsWithParameter(path)) {
             return "write #{#" + path + "}";
@@ -208,9 +217,10 @@ final class KeyTemplate {
     }
 
     /**
-     * Returns whether the node uses a parameter.
+     * Validates a node of an expression, and returns whether it refers to a parameter.
      *
-     * @param hasTarget whether a property has an object to belong to
+     * @param hasTarget whether the node is applied to a preceding value, as {@code id} is in {@code
+     *     #order.id}
      * @param isInElement whether the node is evaluated for each element of a collection
      */
     private boolean checkNode(SpelNode node, boolean hasTarget, boolean isInElement) {
@@ -233,7 +243,8 @@ final class KeyTemplate {
         boolean iterates = isInElement || node instanceof Projection || node instanceof Selection;
         boolean usesParameter = false;
         for (int index = 0; index < node.getChildCount(); index++) {
-            // In #map[name], the name is a key of the map.
+            // A bare name is valid after a dot, and also in #map[name], where it is a key of the
+            // map.
             boolean follows =
                     node instanceof CompoundExpression && index > 0 || node instanceof Indexer;
             usesParameter |= checkNode(node.getChild(index), follows, iterates);

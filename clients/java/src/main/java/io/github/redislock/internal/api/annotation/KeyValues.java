@@ -8,8 +8,9 @@ import java.util.Map;
 import java.util.UUID;
 
 /**
- * The values that can be part of a key: those whose text is the same in every process. An object
- * with the default {@code toString} would give each call a lock of its own.
+ * Decides which values may be part of a key, and formats them. A value's text must be the same in
+ * every process. An object with the default {@code toString}, for example, would give each call a
+ * different lock.
  */
 final class KeyValues {
     static final String REMEDY =
@@ -17,7 +18,10 @@ final class KeyValues {
                     + " such a property, as in #{#order.id}, or lock a collection with"
                     + " RedisLocks.getMultiLock";
 
-    /** Beyond this, a short argument such as 1e999999999 would become a huge key. */
+    /**
+     * A {@link BigDecimal} with a larger scale keeps its exponent. Written out, a short argument
+     * such as 1e999999999 would become a huge key.
+     */
     private static final int MAX_PLAIN_SCALE = 100;
 
     private static final List<Class<?>> TYPES =
@@ -39,7 +43,10 @@ final class KeyValues {
 
     private KeyValues() {}
 
-    /** Whether a parameter of this type can have an acceptable value. */
+    /**
+     * Returns whether a parameter with this declared type could hold a value that {@link #accepts}
+     * allows.
+     */
     static boolean mayAccept(Class<?> declared) {
         if (Iterable.class.isAssignableFrom(declared) || Map.class.isAssignableFrom(declared)) {
             return false;
@@ -63,7 +70,8 @@ final class KeyValues {
             return constant.name();
         }
         if (value instanceof BigDecimal number) {
-            // A database returns 17.00 for the 17 of a request.
+            // Strip trailing zeros, so that 17 from a request and 17.00 from a database name the
+            // same lock.
             BigDecimal shortest = number.stripTrailingZeros();
             return Math.abs((long) shortest.scale()) > MAX_PLAIN_SCALE
                     ? shortest.toString()

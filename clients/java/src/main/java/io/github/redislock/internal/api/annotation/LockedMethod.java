@@ -17,7 +17,7 @@ import java.util.function.UnaryOperator;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/** The checked settings of one method's {@link WithLock}. */
+/** The validated settings of the {@link WithLock} annotation on one method. */
 public final class LockedMethod {
     private static final Pattern SHORT_DURATION = Pattern.compile("(\\d{1,9})(ms|s|m|h)");
     private static final Map<String, ChronoUnit> UNITS =
@@ -113,7 +113,10 @@ public final class LockedMethod {
                 : options.withTtl(duration("ttl", properties.apply(annotation.ttl())));
     }
 
-    /** Unlike Spring Boot, this refuses a bare number, which could mean seconds or milliseconds. */
+    /**
+     * Parses a duration. Unlike Spring Boot, this rejects a number without a unit, except 0,
+     * because it could mean seconds or milliseconds.
+     */
     private static Duration duration(String attribute, String text) {
         if (text.equals("0")) {
             return Duration.ZERO;

@@ -18,12 +18,15 @@ import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.UnaryOperator;
 
-/** Finds the methods that have {@link WithLock}, and checks each class when it first sees it. */
+/**
+ * The pointcut for methods that have {@link WithLock}. It validates the annotations of each class
+ * when it first sees that class.
+ */
 public final class LockedMethods extends StaticMethodMatcherPointcut {
     private final Map<Class<?>, Map<Method, LockedMethod>> byClass = new ConcurrentHashMap<>();
     private final UnaryOperator<String> properties;
 
-    /** The function replaces the placeholders of properties in a text. */
+    /** Creates the pointcut. {@code properties} resolves the property placeholders in a string. */
     public LockedMethods(UnaryOperator<String> properties) {
         this.properties = properties;
         setClassFilter(type -> !of(type).isEmpty());
@@ -34,7 +37,7 @@ public final class LockedMethods extends StaticMethodMatcherPointcut {
         return find(method, type) != null;
     }
 
-    /** Returns null for a method without the annotation. */
+    /** Returns the settings of the method's annotation, or null if it has none. */
     public LockedMethod find(Method method, Class<?> type) {
         return of(type).get(implementation(method, type));
     }
@@ -51,7 +54,8 @@ public final class LockedMethods extends StaticMethodMatcherPointcut {
     private Map<Method, LockedMethod> scan(Class<?> type) {
         Map<Method, LockedMethod> found = new HashMap<>();
         for (Method declared : methodsOf(type)) {
-            // Finding the implementation reads generic signatures, which may name absent classes.
+            // Skip other methods early: implementation() reads generic signatures, and fails if one
+            // names a class that is not on the class path.
             if (!AnnotatedElementUtils.hasAnnotation(declared, WithLock.class)) {
                 continue;
             }
@@ -89,7 +93,10 @@ public final class LockedMethods extends StaticMethodMatcherPointcut {
         return isGenerated(type) ? method : AopUtils.getMostSpecificMethod(method, type);
     }
 
-    /** A JDK proxy or a lambda has annotations and parameter names only in its interfaces. */
+    /**
+     * Returns whether the class is a JDK proxy or a lambda. These have annotations and parameter
+     * names only in their interfaces.
+     */
     private static boolean isGenerated(Class<?> type) {
         return Proxy.isProxyClass(type) || type.isHidden();
     }

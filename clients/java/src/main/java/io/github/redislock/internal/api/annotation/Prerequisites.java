@@ -6,11 +6,16 @@ import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.scheduling.annotation.AsyncAnnotationBeanPostProcessor;
 import org.springframework.scheduling.config.TaskManagementConfigUtils;
 
-/** Refuses an application that lacks what an annotated method relies on. */
+/**
+ * Checks at start-up that the application has the Spring features that an annotated method needs.
+ */
 public final class Prerequisites {
     private Prerequisites() {}
 
-    /** Call this once the application's singletons exist. */
+    /**
+     * Throws if {@code @Async} or the lock's advisor would not be applied to the method. Call this
+     * after the application's singletons have been created.
+     */
     public static void require(ListableBeanFactory beans, LockedMethod method) {
         if (method.returnsFuture() && !hasAsync(beans)) {
             throw new IllegalStateException(

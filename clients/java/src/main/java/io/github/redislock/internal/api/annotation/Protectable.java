@@ -13,7 +13,7 @@ import java.util.concurrent.Future;
 
 /** Refuses methods that a proxy cannot intercept, or whose work would run after the release. */
 final class Protectable {
-    /** By name, since these libraries are optional. */
+    /** The reactive types, listed by name because their libraries may not be on the class path. */
     private static final Set<String> PUBLISHERS =
             Set.of(
                     "org.reactivestreams.Publisher",
@@ -21,7 +21,10 @@ final class Protectable {
                     "kotlinx.coroutines.flow.Flow",
                     "kotlinx.coroutines.Job");
 
-    /** The results with which a controller of Spring MVC finishes its work later. */
+    /**
+     * The return types with which a Spring MVC controller continues its work after the method has
+     * returned.
+     */
     private static final Set<String> DEFERRED_RESULTS =
             Set.of(
                     "java.util.concurrent.Callable",
