@@ -21,7 +21,10 @@ import java.util.concurrent.locks.LockSupport;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.stream.Stream;
 
-/** Looks for blocking calls on event loops, in a new process so that first requests count too. */
+/**
+ * Checks with BlockHound that the package never blocks an event loop. It runs in a new JVM, so that
+ * the initialization during the first requests is checked too.
+ */
 @Timeout(180)
 class BlockHoundTest {
     @Test
@@ -35,8 +38,8 @@ class BlockHoundTest {
                                     "-XX:TieredStopAtLevel=1",
                                     "-XX:+UseSerialGC",
                                     "-XX:+AllowRedefinitionToAddDeleteMethods",
-                                    // Otherwise BlockHound attaches from a third process, which
-                                    // gives up after ten seconds.
+                                    // Without these two flags, BlockHound attaches from a third
+                                    // process, which gives up after ten seconds.
                                     "-XX:+StartAttachListener",
                                     "-Djdk.attach.allowAttachSelf=true",
                                     "-cp",
@@ -78,7 +81,7 @@ class BlockHoundTest {
                 FINDINGS.forEach(Throwable::printStackTrace);
                 boolean isClean = FINDINGS.isEmpty();
 
-                // The control: this call does block.
+                // Verify that the check works: BlockHound must report this blocking call.
                 FINDINGS.clear();
                 onEventLoop(Mono.fromRunnable(() -> LockSupport.parkNanos(1))).block();
                 status = isClean && !FINDINGS.isEmpty() ? 0 : 1;
@@ -132,7 +135,8 @@ class BlockHoundTest {
                             .map(StackTraceElement::getClassName)
                             .dropWhile(name -> !name.matches(JDK))
                             .toList();
-            // Other libraries have brief mutexes too, at which threads meet by chance.
+            // Other libraries briefly contend for their own mutexes. Report a mutex only if this
+            // package takes it directly.
             boolean isMutex = callers.contains(ReentrantLock.class.getName());
             if (callers.stream()
                     .filter(name -> !name.matches(JDK))

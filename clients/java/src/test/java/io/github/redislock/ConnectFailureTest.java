@@ -22,16 +22,19 @@ import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.TimeUnit;
 
-/** An error names why no connection came about. */
+/** Checks that the error of a lock call names the reason why connecting failed. */
 @Timeout(120)
 class ConnectFailureTest {
     @AutoClose private final ServerProcess server = new ServerProcess();
 
     ConnectFailureTest() throws Exception {
-        // Declares what starting the server throws.
+        // This constructor exists to declare the exception of the field initializer.
     }
 
-    /** The caller's time ends before Jedis gives up, and after. */
+    /**
+     * Without a wait, the call times out before Jedis does. With a wait of 1.5 s, Jedis times out
+     * first.
+     */
     @ParameterizedTest
     @CsvSource({"false, 0", "false, 1500", "true, 0"})
     void tlsOnAPlainPortIsNamed(boolean isQuorum, int wait) {
@@ -45,7 +48,10 @@ class ConnectFailureTest {
         assertNames("certification path", port, isQuorum, 1500);
     }
 
-    /** With a password, the refusal is the reply to the login. */
+    /**
+     * If a password is set, the client receives the {@code maxclients} error as the reply to its
+     * login.
+     */
     @ParameterizedTest
     @ValueSource(strings = {"", "secret"})
     void aFullCoordinatorIsLeftForTheNext(String password) throws Exception {

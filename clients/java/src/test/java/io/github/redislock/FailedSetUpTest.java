@@ -24,7 +24,10 @@ import org.springframework.data.redis.connection.lettuce.LettuceConnectionProvid
 import java.lang.reflect.Proxy;
 import java.util.concurrent.CompletableFuture;
 
-/** A connection opens, and then turns out to be of an unsupported version. */
+/**
+ * Checks that no connection leaks if it opens and then turns out to come from an unsupported client
+ * version.
+ */
 @Timeout(120)
 class FailedSetUpTest {
     private final ServerProcess server = new ServerProcess();
@@ -32,7 +35,7 @@ class FailedSetUpTest {
             RedisClient.create("redis://" + ServerProcess.HOST + ":" + server.port);
 
     FailedSetUpTest() throws Exception {
-        // Starting the server may throw.
+        // This constructor exists to declare the exception of the field initializer.
     }
 
     @AfterEach
@@ -69,7 +72,7 @@ class FailedSetUpTest {
                 () -> server.info("connected_clients") == count + 1);
     }
 
-    /** Returns an open connection that can only be closed. */
+    /** Returns an open connection on which every call fails, except closing it. */
     @SuppressWarnings("unchecked")
     private StatefulRedisPubSubConnection<String, String> connectUnsupported() {
         var connection = client.connectPubSub();

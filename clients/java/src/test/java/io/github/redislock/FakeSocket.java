@@ -38,7 +38,7 @@ public abstract class FakeSocket extends Socket {
                 new ConnectionFactory(sockets, config) {
                     @Override
                     public PooledObject<Connection> makeObject() {
-                        // Without a handshake.
+                        // This constructor of Connection sends no handshake commands.
                         Connection connection = new Connection(sockets);
                         connection.connect();
                         return new DefaultPooledObject<>(connection);
@@ -55,7 +55,7 @@ public abstract class FakeSocket extends Socket {
 
     protected abstract void onRequest(List<String> words) throws IOException;
 
-    /** Returns the next reply as it is on the wire. A timeout of 0 is none. */
+    /** Returns the next reply in RESP. A timeout of 0 means no time limit. */
     protected abstract String nextReply(int timeoutMillis) throws IOException;
 
     @Override

@@ -30,11 +30,15 @@ import java.util.Optional;
 import java.util.concurrent.Future;
 import java.util.function.BiConsumer;
 
-/** The package leaves its application alone. */
+/**
+ * Checks that the package leaks nothing into the process that hosts it, such as threads or class
+ * loaders.
+ */
 @Timeout(120)
 class GuestTest {
     /**
-     * Keeps its locks in a static field, and leaves each kind of trace on the container's thread.
+     * Imitates a web application that keeps its locks in a static field, and uses them on the
+     * container's thread in each way that leaves per-thread state.
      */
     public static class WebApplication implements BiConsumer<Integer, Integer> {
         private static final List<RedisLocks> ALL = new ArrayList<>();
@@ -85,7 +89,8 @@ class GuestTest {
                 ServerProcess coordinator = server.startCoordinator()) {
             loader = deploy(server.port, coordinator.port);
         }
-        // A thread would keep the loader of its code.
+        // A thread of the package that is still alive would prevent this collection, so this checks
+        // the threads too.
         waitUntil(
                 "the class loader is collected",
                 () -> {

@@ -14,7 +14,10 @@ import reactor.core.publisher.Mono;
 import java.time.Duration;
 import java.util.List;
 
-/** What only Java has of the maximum hold. The lease table covers the requests. */
+/**
+ * Tests the parts of the maximum hold that are specific to Java. The shared lease table tests its
+ * requests.
+ */
 @Timeout(60)
 class HoldAtMostTest {
     private static final Duration SECOND = Duration.ofSeconds(1);

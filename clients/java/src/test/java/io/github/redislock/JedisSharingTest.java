@@ -27,12 +27,18 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.AtomicReference;
 
-/** No request gets the reply of another, whichever threads use the connections of Jedis. */
+/**
+ * Checks that no request receives another request's reply when several threads share the Jedis
+ * connections.
+ */
 @Timeout(120)
 class JedisSharingTest {
     private static final Key KEY = new Key("k", new byte[] {'k'});
 
-    /** Answers a renewal with its token. It is fast, so that threads meet often. */
+    /**
+     * A socket that answers each renewal with the renewal's token. It answers immediately, so that
+     * the threads contend often.
+     */
     private static final class Echo extends FakeSocket {
         private final Queue<String> replies = new ConcurrentLinkedQueue<>();
 

@@ -21,7 +21,10 @@ import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 
-/** Work that outlives the cancellation of its request. Runs with every version of the table. */
+/**
+ * Tests {@code withFinishOnCancel()}, with which work continues after its subscriber has cancelled.
+ * Runs with every tested version of Reactor.
+ */
 @Timeout(120)
 class ReactorFinishOnCancelTest {
     private static final String UNHEARD = "failed after its request was cancelled";

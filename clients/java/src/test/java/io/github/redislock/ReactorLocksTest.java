@@ -33,7 +33,7 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.LockSupport;
 
-/** Runs with every version of the table. */
+/** Tests {@link ReactorLocks}. Runs with every tested version of Reactor. */
 @Timeout(120)
 class ReactorLocksTest {
     private final MemoryServer memory = new MemoryServer();
@@ -285,7 +285,8 @@ class ReactorLocksTest {
         Mono<?> rest = finishesOnCancel ? Mono.delay(Duration.ofMillis(1)) : Mono.never();
         Random random = new Random(1);
         AtomicInteger started = new AtomicInteger();
-        // The pause follows the speed of the machine, so that cancellations keep meeting grants.
+        // The pause adapts to the speed of the machine, so that cancellations keep racing with
+        // grants.
         long pause = 100_000;
         int requests = 3000;
         for (int number = 0; number < requests; number++) {

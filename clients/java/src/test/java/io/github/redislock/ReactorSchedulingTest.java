@@ -38,7 +38,10 @@ import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.atomic.AtomicBoolean;
 
-/** Which threads requests use, and what happens when they get none. Runs with every version. */
+/**
+ * Tests which threads {@link ReactorLocks} uses, and what happens when no thread is available. Runs
+ * with every tested version of Reactor.
+ */
 @Timeout(120)
 class ReactorSchedulingTest {
     private final MemoryServer memory = new MemoryServer();
@@ -46,7 +49,7 @@ class ReactorSchedulingTest {
     private final ReactorLocks reactor = new ReactorLocks(locks);
     private final RedisLock job = locks.get("k").withHoldAtLeast(Duration.ofSeconds(20));
 
-    /** Lets whatever a test has blocked go on. */
+    /** Tasks that a test blocks wait for this future. */
     private final CompletableFuture<Void> end = new CompletableFuture<>();
 
     private final BlockingQueue<Runnable> tasks = new LinkedBlockingQueue<>();
@@ -123,7 +126,7 @@ class ReactorSchedulingTest {
         replaceBoundedElastic(tasks::add);
         CompletableFuture<Boolean> result = reactor.mono("k", held -> start()).toFuture();
         Runnable task = tasks.take();
-        // These take more threads than the listeners can have.
+        // Occupy every thread that could run an onLost task.
         for (int number = 0; number < 100; number++) {
             Callbacks.run(end::join);
         }
@@ -168,7 +171,7 @@ class ReactorSchedulingTest {
         int callbacks = 100;
         CountDownLatch blocked = new CountDownLatch(callbacks);
         for (int number = 0; number < callbacks; number++) {
-            // The grant has to come after the callback is in place.
+            // Occupy the key first, so that the grant arrives only after the callback is attached.
             String key = "k" + number;
             memory.occupy(key);
             locks.get(key)

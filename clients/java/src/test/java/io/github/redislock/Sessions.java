@@ -4,7 +4,10 @@ import io.github.redislock.internal.transport.Session;
 
 import java.util.List;
 
-/** Gives tests in other folders the public classes on a session of their own. */
+/**
+ * Lets tests in other packages create {@link RedisLocks} on their own {@link Session}, through the
+ * package-private constructor.
+ */
 public final class Sessions {
     private Sessions() {}
 

@@ -16,7 +16,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.locks.Lock;
 
-/** A pooled thread whose last task lost its lock, and did not unlock it. */
+/** Tests what a pooled thread sees if its previous task lost a lock and did not unlock it. */
 @Timeout(60)
 class SkippedUnlockTest {
     private final MemoryServer server = new MemoryServer();

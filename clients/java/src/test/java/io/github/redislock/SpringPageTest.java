@@ -19,7 +19,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 
-/** The two ways to lock a sale that the page on Spring shows. */
+/** Runs the two examples in SPRING.md that lock a sale: with the annotation, and by hand. */
 class SpringPageTest {
     private final RedisLocks locks = new RedisLocks(new MemoryServer());
     private final Sales stock = (item, token) -> locks.inspect("stock:" + item).holders().size();

@@ -24,7 +24,10 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Semaphore;
 
-/** A process that cannot start another thread. Jedis needs threads for its requests too. */
+/**
+ * Tests a process that cannot start another thread. It uses Jedis, whose requests also need
+ * threads.
+ */
 @Timeout(120)
 class ThreadLimitTest {
     private final TestServer server = new TestServer();
@@ -38,7 +41,7 @@ class ThreadLimitTest {
     private final CompletableFuture<Void> database = new CompletableFuture<>();
 
     ThreadLimitTest() throws Exception {
-        // Starting the server may throw.
+        // This constructor exists to declare the exception of the field initializer.
     }
 
     @AfterEach
@@ -52,7 +55,7 @@ class ThreadLimitTest {
     @Test
     void stagesThatTakeAllThreadsStopNeitherRenewalsNorGrantsNorReleases() throws Exception {
         permits.release(16);
-        // The first renewal comes after idle threads have ended.
+        // With this ttl the first renewal is due after 6 s, when idle threads have already ended.
         LockOptions options = LockOptions.DEFAULT.withTtl(Duration.ofSeconds(18));
         Set<String> threads = ConcurrentHashMap.newKeySet();
         Thread test = Thread.currentThread();

@@ -22,7 +22,7 @@ import java.nio.file.Path;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
 
-/** The transaction of the page on Spring, on a database whose commits are slow. */
+/** Runs the WebFlux example of SPRING.md against a fake database with slow commits. */
 @Timeout(120)
 class WebFluxPageTest {
     private final RedisLocks locks = new RedisLocks(new MemoryServer());
@@ -70,7 +70,10 @@ class WebFluxPageTest {
         return Mono.fromCallable(() -> sold.get() + 1);
     }
 
-    /** Counts a sale at the end of its commit, whether or not anybody still waits for it. */
+    /**
+     * A transaction manager that counts a sale when its commit finishes, even if the subscriber has
+     * cancelled by then.
+     */
     private final class Database implements ReactiveTransactionManager {
         @Override
         public Mono<ReactiveTransaction> getReactiveTransaction(TransactionDefinition definition) {

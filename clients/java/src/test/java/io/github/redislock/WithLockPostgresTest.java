@@ -149,7 +149,10 @@ class WithLockPostgresTest {
         assertThrows(IllegalArgumentException.class, () -> stock.add(new Object()));
     }
 
-    /** Also shows that the other tests lose updates without a lock. */
+    /**
+     * This test is also the control for the others: it shows that updates do get lost without the
+     * lock.
+     */
     @Test
     void aCallFromTheSameBeanLosesUpdates() throws Exception {
         assertTrue(lostUpdates(Stock.class, stock -> stock.addThroughThis("a")) > 0);
@@ -169,7 +172,7 @@ class WithLockPostgresTest {
         return UPDATES - database.queryForObject("SELECT pieces FROM stock", Integer.class);
     }
 
-    /** Stands for work, during which another thread can get in. */
+    /** Simulates work, and gives other threads time to interleave. */
     private static void pause() {
         LockSupport.parkNanos(TimeUnit.MILLISECONDS.toNanos(2));
     }

@@ -55,7 +55,10 @@ import java.util.concurrent.Flow;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
 
-/** Which applications start with {@code @WithLock}, and which do not. Runs with every version. */
+/**
+ * Tests which uses of {@code @WithLock} are accepted at start-up, and which are rejected. Runs with
+ * every tested version of Spring.
+ */
 @Timeout(120)
 // The beans exist only for their annotations and signatures, and Spring instantiates them.
 @SuppressWarnings({"PMD.UncommentedEmptyMethodBody", "PMD.UseUtilityClass"})
@@ -63,7 +66,9 @@ class WithLockStartUpTest {
     private final AnnotationConfigApplicationContext context =
             new AnnotationConfigApplicationContext();
 
-    /** Marks a class that must not start, with words of the remedy. */
+    /**
+     * Marks a bean class that must fail at start-up. The value is text that the error must contain.
+     */
     @Retention(RetentionPolicy.RUNTIME)
     @interface Refused {
         String value();
@@ -496,7 +501,10 @@ class WithLockStartUpTest {
     @Import(WithLockAutoConfiguration.class)
     static class OwnTransactions {}
 
-    /** That depends on the order in which the advisors are registered. */
+    /**
+     * The rollback depends on the order in which the advisors are registered, so both set-ups are
+     * tested.
+     */
     @ParameterizedTest
     @ValueSource(classes = {Application.class, OwnTransactions.class})
     void aLossRollsBackWithBootsTransactionsAndWithout(Class<?> application) {

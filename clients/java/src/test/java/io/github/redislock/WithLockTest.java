@@ -61,7 +61,10 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.function.Consumer;
 
-/** Calls of annotated methods, with a real transaction manager. Runs with every version. */
+/**
+ * Tests calls of {@code @WithLock} methods with a real transaction manager. Runs with every tested
+ * version of Spring.
+ */
 @Timeout(120)
 @TestInstance(TestInstance.Lifecycle.PER_CLASS)
 class WithLockTest {
@@ -199,7 +202,7 @@ class WithLockTest {
         seen.clear();
         assertEquals(List.of(), left);
         assertThrows(IllegalStateException.class, CurrentLock::token);
-        // The thread remembers no lost hold either.
+        // This call would throw if the thread still had a lost hold from the test.
         stock.move("a", "b", NOTHING);
         assertEquals(List.of(), server.heldKeys());
         database.update("DELETE FROM sales");
@@ -359,7 +362,8 @@ class WithLockTest {
                             () -> inTransaction(() -> stock.sell("a", this::look)));
             for (Runnable call : calls) {
                 seen.clear();
-                // Spring only logs what a listener throws after the commit.
+                // Record the results instead of asserting in the listener: Spring only logs an
+                // exception that is thrown after the commit.
                 inTransaction(
                         () ->
                                 callback.accept(

@@ -15,7 +15,7 @@ import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 
-/** One caller of the scenario of random schedules. */
+/** Runs the {@code churn} request: one caller that locks repeatedly, in randomly chosen ways. */
 final class Churn {
     private static final Duration TTL = Duration.ofSeconds(30);
 
@@ -29,8 +29,9 @@ final class Churn {
     }
 
     /**
-     * Keeps stopping running threads for a moment. Java 20 has no such way any more, and there the
-     * operating system alone switches threads.
+     * Starts a thread that keeps suspending random threads for a moment, to force unusual
+     * interleavings. This does nothing from Java 20 on, where {@code Thread.suspend} no longer
+     * works.
      */
     static void forceSwitches(long seed) throws ReflectiveOperationException {
         if (Runtime.version().feature() >= 20) {
@@ -44,7 +45,8 @@ final class Churn {
                     Thread[] threads = new Thread[256];
                     while (true) {
                         Thread thread = threads[random.nextInt(Thread.enumerate(threads))];
-                        // Nothing in between may need a mutex that the stopped thread holds.
+                        // Compute the pause first: between suspend and resume, this thread must not
+                        // need a mutex that the suspended thread may hold.
                         long pause = random.nextLong(200_000);
                         if (!thread.equals(Thread.currentThread())
                                 && thread.getState() == Thread.State.RUNNABLE) {
@@ -55,7 +57,8 @@ final class Churn {
                         LockSupport.parkNanos(pause);
                     }
                 };
-        // The first calls load classes.
+        // Warm up the reflective calls. They load classes at first, which could need a mutex of a
+        // suspended thread.
         Thread idle = new Thread();
         for (int call = 0; call < 50; call++) {
             suspend.invoke(idle);
@@ -65,7 +68,7 @@ final class Churn {
         Driver.NEW_THREAD.execute(new FutureTask<>(disturb));
     }
 
-    /** Returns the number of rounds. */
+    /** Runs the loop, and returns how many rounds it completed. */
     int run() {
         Random random = new Random(request.getLong("seed"));
         List<Object> does = request.getJSONArray("does").toList();

@@ -18,7 +18,7 @@ import java.util.List;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 
-/** The layers below the public classes, as asynchronous calls use them. */
+/** Runs a case directly on the internal classes, in the way that the asynchronous API uses them. */
 final class AsyncSubject implements Subject {
     private final Acquirer acquirer;
     private final JSONObject options;

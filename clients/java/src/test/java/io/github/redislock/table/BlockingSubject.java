@@ -13,7 +13,7 @@ import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 
-/** The public calls that block their thread. */
+/** The base of the subjects that run a case through the blocking public API. */
 abstract class BlockingSubject implements Subject {
     final Threads threads;
     final RedisLocks locks;

@@ -13,7 +13,9 @@ import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 
-/** A lock on one key. Each call has a thread of its own, so that calls can overlap. */
+/**
+ * Runs a case on a {@link LockHandle}. Each call gets its own thread, so that calls can overlap.
+ */
 final class HandleSubject extends BlockingSubject {
     private final RedisLock lock;
     private Thread acquiring;

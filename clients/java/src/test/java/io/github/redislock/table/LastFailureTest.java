@@ -20,7 +20,10 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 
-/** Calls that the lease table lacks carry the last failure too when they end in silence. */
+/**
+ * Checks that a call which times out reports the last error before the timeout. This covers the
+ * calls that the lease table does not.
+ */
 class LastFailureTest {
     @Test
     void anInspectionThatTimesOutNamesTheRefusalBefore() throws Exception {

@@ -20,7 +20,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.TimeUnit;
 
-/** The bounds of the releases that follow a coordinator's failure. */
+/** Tests the limits on the releases that are repeated after a coordinator has failed. */
 class RepeatedReleasesTest {
     private final FakeScheduler scheduler = new FakeScheduler();
     private final ScriptedAdapter adapter = new ScriptedAdapter(scheduler, false);
@@ -64,7 +64,7 @@ class RepeatedReleasesTest {
         assertEquals(List.of(), List.copyOf(adapter.requests));
     }
 
-    /** Makes tries whose time ends without a reply. */
+    /** Starts acquisitions without a wait, and lets them time out unanswered. */
     private void abandon(String prefix, int count) throws Exception {
         adapter.rules =
                 new JSONArray()

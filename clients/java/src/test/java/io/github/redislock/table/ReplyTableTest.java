@@ -24,7 +24,10 @@ import java.util.List;
 import java.util.Map;
 import java.util.stream.Stream;
 
-/** Runs the replies of a real server on the code that answers in a {@code MemoryServer}. */
+/**
+ * Checks that the adapter behind {@code MemoryServer} gives the replies in replies.json, which a
+ * real server gives too.
+ */
 class ReplyTableTest {
     @TestFactory
     Stream<DynamicTest> cases() throws IOException {

@@ -20,9 +20,9 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 
 /**
- * Sends all that callers may send themselves through the adapter for Jedis and through Jedis, over
- * sockets that follow the script. Other requests go straight to the script, whose answers need not
- * keep the order of a pipeline.
+ * Routes the requests that a caller sends on its own thread through the real Jedis adapter and
+ * Jedis, over sockets that follow the script. Other requests go straight to the script, because it
+ * may answer them out of order, which a pipeline cannot do.
  */
 final class ScriptedJedis implements Adapter, Adapter.Server {
     private static final Request WARM_UP =
@@ -34,7 +34,10 @@ final class ScriptedJedis implements Adapter, Adapter.Server {
     private final FakeScheduler scheduler;
     private final Adapter jedis = FakeSocket.adapterOver(Wire::new);
 
-    /** Jedis' path repeats a request at once after a broken connection. That breaks too. */
+    /**
+     * Whether the script has broken the connection. The Jedis adapter then repeats the request
+     * immediately, and that repeat must fail too.
+     */
     private volatile boolean isBroken;
 
     ScriptedJedis(ScriptedAdapter script, FakeScheduler scheduler) {
@@ -61,7 +64,7 @@ final class ScriptedJedis implements Adapter, Adapter.Server {
     public Optional<Runnable> sendDirect(Attempt attempt) {
         isBroken = false;
         Server server = jedis.route(attempt.request.key());
-        // The path needs an idle connection.
+        // sendDirect needs an idle connection, so open one with a dummy request.
         server.send(List.of(new Attempt(WARM_UP, scheduler)));
         directRequests.incrementAndGet();
         return server.sendDirect(attempt);

@@ -17,7 +17,10 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.Collectors;
 
-/** A lock on several keys, and the thread to which it belongs. */
+/**
+ * Runs a case on a {@link RedisMultiLock}. All calls run on one thread, because the lock belongs to
+ * a thread.
+ */
 final class SeveralSubject extends BlockingSubject {
     private record Task(Runnable work, CompletableFuture<Task> next) {}
 

@@ -4,9 +4,12 @@ import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 
-/** One way to call the package. No method blocks the test's thread. */
+/**
+ * One of the APIs through which a case of the lease table is run. No method blocks the test's
+ * thread.
+ */
 interface Subject {
-    /** Yields the tokens, or "busy". */
+    /** Starts an acquisition. The future completes with the tokens as text, or with "busy". */
     CompletableFuture<String> acquire(long wait);
 
     void cancel();
@@ -15,7 +18,7 @@ interface Subject {
 
     CompletableFuture<?> extend(Duration ttl);
 
-    /** Returns what each way to ask says. */
+    /** Returns the answer of each method that this API has for asking whether the lock is held. */
     List<Boolean> askIfHeld();
 
     boolean isTold();
@@ -24,6 +27,6 @@ interface Subject {
     String describeLoss();
 
     default void close() {
-        // Only a subject with threads of its own has something to end.
+        // Only subjects that have their own threads need to override this.
     }
 }

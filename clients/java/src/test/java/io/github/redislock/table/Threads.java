@@ -11,8 +11,8 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 
 /**
- * Threads for the blocking calls of a case. They wait only for futures, which shows when all of
- * them are idle.
+ * Runs the blocking calls of a case on threads. These threads block only on futures, so the test
+ * can detect when all of them are idle.
  */
 final class Threads {
     private static final long TIMEOUT = TimeUnit.SECONDS.toNanos(60);
@@ -32,7 +32,10 @@ final class Threads {
         return thread;
     }
 
-    /** One thread can wake another during a look at them, so two looks have to agree. */
+    /**
+     * Waits until all threads are blocked. One thread can wake another while they are being
+     * inspected, so two consecutive inspections must agree.
+     */
     void awaitIdle() {
         long deadline = System.nanoTime() + TIMEOUT;
         List<Object> before = null;

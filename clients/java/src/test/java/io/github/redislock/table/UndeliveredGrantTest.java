@@ -16,7 +16,7 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 
-/** A grant whose future never gets a thread. */
+/** Tests an asynchronous grant when no thread is available to complete its future. */
 class UndeliveredGrantTest {
     @ParameterizedTest
     @ValueSource(booleans = {false, true})

@@ -6,7 +6,10 @@ import java.util.concurrent.Semaphore;
 public final class LimitedThreads {
     private LimitedThreads() {}
 
-    /** Each running thread takes a permit. */
+    /**
+     * Returns a scheduler in which each running thread takes a permit. Without a free permit,
+     * starting a thread fails.
+     */
     public static Scheduler scheduler(Semaphore permits) {
         return new SystemScheduler(
                 task -> {

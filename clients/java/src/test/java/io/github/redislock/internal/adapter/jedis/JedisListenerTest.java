@@ -15,7 +15,8 @@ import java.util.List;
 
 class JedisListenerTest {
     /**
-     * The reply to a second one would stay in a connection that returns to the application's pool.
+     * The reply to a second {@code UNSUBSCRIBE} would stay unread in a connection that returns to
+     * the application's pool.
      */
     @Test
     void aSubscriptionThatClosesAtItsConfirmationUnsubscribesOnce() {
@@ -35,7 +36,8 @@ class JedisListenerTest {
                         if (sent.size() == 1) {
                             return "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n";
                         }
-                        // The thread that has closed the subscription gets here only now.
+                        // Simulate the closing thread, which calls end() only after the listener
+                        // has unsubscribed.
                         listener.end();
                         return "*3\r\n$11\r\nunsubscribe\r\n$1\r\nc\r\n:0\r\n";
                     }
