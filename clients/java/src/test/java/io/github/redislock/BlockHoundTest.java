@@ -72,6 +72,9 @@ class BlockHoundTest {
             try {
                 RedisLocks locks = new RedisLocks(Connections.open("lettuce", port(ports[0])));
                 useInEveryWay(locks, "first");
+                // BlockHound reports this listener if it ever runs on an event loop.
+                locks.addListener(event -> LockSupport.parkNanos(1));
+                useInEveryWay(locks, "with a listener");
                 useManyAtOnce(new ReactorLocks(locks));
                 useInEveryWay(
                         new RedisLocks(Connections.open("jedis", port(ports[0]))), "with Jedis");
