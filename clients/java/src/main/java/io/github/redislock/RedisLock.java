@@ -1,6 +1,7 @@
 package io.github.redislock;
 
 import io.github.redislock.internal.acquire.Acquisition;
+import io.github.redislock.internal.api.AcquisitionObserver;
 import io.github.redislock.internal.api.HandleSource;
 import io.github.redislock.internal.api.ThreadHolds;
 import io.github.redislock.internal.lease.Extension;
@@ -67,6 +68,21 @@ public final class RedisLock implements Lock {
      */
     public RedisLock withFixedLease(Duration ttl) {
         return new RedisLock(locks, key, options.withTtl(ttl), settings.withFixedLease(ttl));
+    }
+
+    /**
+     * Returns a copy of this semaphore that takes several of its {@linkplain LockOptions#limit()
+     * permits} at once: all of them or none, under one token. The server allows up to 1,000, and
+     * needs module 0.1.7 for more than one.
+     *
+     * <p>A thread can re-enter the lock with as many permits as it holds, or with fewer. Asking for
+     * more throws {@link IllegalStateException}.
+     *
+     * @throws IllegalArgumentException if the number is below 1 or above the limit, or if it is
+     *     above 1 for a shared lock
+     */
+    public RedisLock withPermits(int permits) {
+        return new RedisLock(locks, key, options, settings.withPermits(permits));
     }
 
     /**
@@ -182,6 +198,7 @@ public final class RedisLock implements Lock {
             return;
         }
         forget(hold);
+        hold.lease().observer().beforeCall();
         try {
             if (!hold.lease().awaitRelease()) {
                 throw hold.lease().lost();
@@ -192,6 +209,8 @@ public final class RedisLock implements Lock {
         } catch (RuntimeException failure) {
             thread().changeOwner();
             throw failure;
+        } finally {
+            hold.lease().observer().afterCall();
         }
     }
 
@@ -386,7 +405,7 @@ public final class RedisLock implements Lock {
     }
 
     private HandleSource handles() {
-        return new HandleSource(locks.acquirer, key, options.owner(), settings);
+        return new HandleSource(locks.acquirer, locks.listeners, key, options.owner(), settings);
     }
 
     private LockHandle handle() {
@@ -421,7 +440,25 @@ public final class RedisLock implements Lock {
         if (reenter()) {
             return true;
         }
+        AcquisitionObserver observer = locks.listeners.observe(key);
         Acquisition acquisition = start(wait);
+        boolean isGranted;
+        try {
+            isGranted = awaitAndBind(acquisition, waiting);
+        } catch (Exception | Error failure) {
+            observer.onFailure(failure);
+            throw failure;
+        }
+        if (isGranted) {
+            observer.onGranted(thread().byKey.get(key).lease());
+        } else {
+            observer.onBusy();
+        }
+        return isGranted;
+    }
+
+    private <E extends Exception> boolean awaitAndBind(Acquisition acquisition, Waiting<E> waiting)
+            throws E {
         try {
             return bind(waiting.await(acquisition));
         } finally {
@@ -452,6 +489,11 @@ public final class RedisLock implements Lock {
             throw new LockException.Deadlock(
                     "this thread would wait for its own share of " + key, null);
         }
+        if (settings.permits() > hold.permits()) {
+            throw new IllegalStateException(
+                    "cannot re-enter the lock %s with %d permits: this thread holds only %d"
+                            .formatted(key, settings.permits(), hold.permits()));
+        }
         hold.entries().add(options.limit());
         return true;
     }
@@ -476,7 +518,11 @@ public final class RedisLock implements Lock {
                             settings.failoverTimeout(),
                             Thread.currentThread()::isAlive);
             List<Integer> entries = new ArrayList<>(List.of(options.limit()));
-            thread().byKey.put(key, new ThreadHolds.Hold(lease, options.limit(), entries));
+            thread().byKey
+                    .put(
+                            key,
+                            new ThreadHolds.Hold(
+                                    lease, options.limit(), settings.permits(), entries));
         }
         return grant.isPresent();
     }

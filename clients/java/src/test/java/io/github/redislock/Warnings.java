@@ -7,19 +7,25 @@ import java.util.logging.LogRecord;
 import java.util.logging.Logger;
 
 /** Collects what the package logs. */
-final class Warnings extends Handler implements AutoCloseable {
+public final class Warnings extends Handler implements AutoCloseable {
     private final Logger logger = Logger.getLogger("io.github.redislock");
     private final List<String> lines = new CopyOnWriteArrayList<>();
 
-    Warnings() {
+    public Warnings() {
         logger.addHandler(this);
     }
 
-    long count(String text) {
+    /** Keeps the warnings off the console until {@link #close}, for a test that causes many. */
+    Warnings only() {
+        logger.setUseParentHandlers(false);
+        return this;
+    }
+
+    public long count(String text) {
         return lines.stream().filter(line -> line.contains(text)).count();
     }
 
-    void await(String text) throws Exception {
+    public void await(String text) throws Exception {
         ServerProcess.waitUntil("it logs " + text, () -> count(text) > 0);
     }
 
@@ -34,5 +40,6 @@ final class Warnings extends Handler implements AutoCloseable {
     @Override
     public void close() {
         logger.removeHandler(this);
+        logger.setUseParentHandlers(true);
     }
 }

@@ -37,6 +37,9 @@ public record Request(Priority priority, String command, Key key, List<Object> a
         } else if (settings.limit() > 1) {
             arguments.addAll(List.of("LIMIT", settings.limit()));
         }
+        if (settings.permits() > 1) {
+            arguments.addAll(List.of("PERMITS", settings.permits()));
+        }
         return new Request(Priority.ACQUISITION, "LOCK.ACQUIRE", key, arguments);
     }
 
@@ -111,9 +114,14 @@ public record Request(Priority priority, String command, Key key, List<Object> a
         }
     }
 
-    /** Returns the nanoseconds that a renewal asks for. */
+    /**
+     * Returns the nanoseconds that a renewal asks for. An application can send any arguments
+     * through a connector, and a length that is not a number counts as endless.
+     */
     public long renewalLength() {
-        return TimeUnit.MILLISECONDS.toNanos((Long) arguments.get(1));
+        return arguments.size() > 1 && arguments.get(1) instanceof Number millis
+                ? TimeUnit.MILLISECONDS.toNanos(millis.longValue())
+                : Protocol.FOREVER;
     }
 
     public Request forCoordinator() {

@@ -9,11 +9,15 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
 
-/** The words after a request's key, checked as by a server with default settings. */
+/**
+ * Parses the arguments that follow a request's key, and rejects those that a server with default
+ * settings would reject.
+ */
 final class Arguments {
     private static final int MAX_OWNER_BYTES = 512;
     private static final long MAX_NUMBER = (1L << 53) - 1;
     private static final long MAX_LIMIT = (1L << 32) - 1;
+    private static final long MAX_PERMITS = 1000;
     private static final long MAX_KEEP_MILLIS = 60_000;
 
     private final List<byte[]> bytes;
@@ -39,7 +43,17 @@ final class Arguments {
                 required("REQID"),
                 isReader || limit.isPresent(),
                 limit.orElse(isReader ? Long.MAX_VALUE : 1),
+                permits(limit),
                 ttl());
+    }
+
+    private long permits(Optional<Long> limit) {
+        Optional<Long> permits =
+                option("PERMITS").map(word -> number("permits", word, 1, MAX_PERMITS));
+        if (permits.orElse(0L) > limit.orElse(0L)) {
+            throw error("PERMITS needs a LIMIT that is at least as large");
+        }
+        return permits.orElse(1L);
     }
 
     String owner() {
@@ -49,12 +63,15 @@ final class Arguments {
         return words.get(0);
     }
 
-    /** Returns nanoseconds. */
+    /** Returns the requested length of the lease, in nanoseconds. */
     long ttl() {
         return nanos(number("ttl", words.get(1), 1, MAX_NUMBER));
     }
 
-    /** Returns nanoseconds, or nothing for a request that does not queue. */
+    /**
+     * Returns the time of the {@code QUEUE} option in nanoseconds, or nothing if the option is
+     * absent.
+     */
     Optional<Long> keep() {
         Optional<Long> millis = option("QUEUE").map(word -> number("keep", word, 0, MAX_NUMBER));
         if (millis.orElse(0L) > MAX_KEEP_MILLIS) {
@@ -73,7 +90,10 @@ final class Arguments {
                         () -> new UnsupportedOperationException("a MemoryServer needs " + name));
     }
 
-    /** The first word is the owner, whatever it looks like. */
+    /**
+     * Returns the value of an option. Index 0 is skipped, because it holds the owner, which may be
+     * spelled like an option.
+     */
     private Optional<String> option(String name) {
         int index = words.lastIndexOf(name);
         return index > 0 ? Optional.of(words.get(index + 1)) : Optional.empty();

@@ -3,6 +3,7 @@ package io.github.redislock.internal.api.annotation;
 import io.github.redislock.LockOptions;
 import io.github.redislock.WithLock;
 import io.github.redislock.internal.protocol.Protocol;
+import io.github.redislock.internal.protocol.Settings;
 
 import java.lang.reflect.Method;
 import java.time.Duration;
@@ -16,7 +17,7 @@ import java.util.function.UnaryOperator;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/** The checked settings of one method's {@link WithLock}. */
+/** The validated settings of the {@link WithLock} annotation on one method. */
 public final class LockedMethod {
     private static final Pattern SHORT_DURATION = Pattern.compile("(\\d{1,9})(ms|s|m|h)");
     private static final Map<String, ChronoUnit> UNITS =
@@ -29,6 +30,7 @@ public final class LockedMethod {
     private final String name;
     private final List<KeyTemplate> keys;
     private final LockOptions options;
+    private final int permits;
     private final long waitNanos;
     private final boolean returnsFuture;
 
@@ -43,6 +45,8 @@ public final class LockedMethod {
                             .map(key -> new KeyTemplate(key, method, properties))
                             .toList();
             options = optionsOf(annotation, properties);
+            permits = annotation.permits();
+            Settings.requirePermits(permits, options.limit());
             waitNanos =
                     annotation.waitAtMost().isEmpty()
                             ? Protocol.FOREVER
@@ -62,6 +66,10 @@ public final class LockedMethod {
 
     public LockOptions options() {
         return options;
+    }
+
+    public int permits() {
+        return permits;
     }
 
     public long waitNanos() {
@@ -105,7 +113,10 @@ public final class LockedMethod {
                 : options.withTtl(duration("ttl", properties.apply(annotation.ttl())));
     }
 
-    /** Unlike Spring Boot, this refuses a bare number, which could mean seconds or milliseconds. */
+    /**
+     * Parses a duration. Unlike Spring Boot, this rejects a number without a unit, except 0,
+     * because it could mean seconds or milliseconds.
+     */
     private static Duration duration(String attribute, String text) {
         if (text.equals("0")) {
             return Duration.ZERO;
