@@ -132,6 +132,8 @@ def events_of_a_queue(stage):
     assert nested.get("error") == ("deadlock" if refused else None), nested
     listener.expect("acquisition k granted", *refused, "hold k released")
 
+    # Only a request that joins the queue sends its keep.
+    stage.occupy("taken")
     assert_cause(driver.acquire("taken", keep=FOR_EVER_MS), "keep")
     [failed] = listener.expect("acquisition taken error")
     assert "keep" in failed["cause"].lower(), failed
