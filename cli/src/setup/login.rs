@@ -12,8 +12,8 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use webpki::EndEntityCert;
 
-const LOGIN_HINT: &str = "The file has no password that works. Give a login by --user and REDIS_LOCK_AUTH, and keep \
-                          that variable with sudo --preserve-env=REDIS_LOCK_AUTH";
+const LOGIN_HINT: &str = "The file has no password that works. Give a login by --user and REDIS_LOCK_AUTH, in a root \
+                          shell: sudo drops that variable";
 
 pub(super) enum Outcome {
     Connected(Box<Target>),
