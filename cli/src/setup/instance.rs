@@ -1,6 +1,7 @@
 //! Finds a server's configuration file, and the running server that belongs to it.
 
 use super::login::{self, Outcome};
+use super::prerequisites::TOO_OLD;
 use super::settings::Settings;
 use crate::config::Config;
 use crate::connect::{Defaults, Node, Options, Target, in_parallel};
@@ -95,9 +96,19 @@ impl Instance {
             "commandstats",
             "lock",
         ];
-        let info = Info(server.call(("INFO", sections.as_slice())).map_err(|failure| {
-            Failure::new(failure.status, format!("{failure}. The checks need INFO: name a user who may run it with --user"))
-        })?);
+        let info = Info(
+            server
+                .call(("INFO", sections.as_slice()))
+                .map_err(|failure| {
+                    // `INFO` takes several sections since Redis 7.0.
+                    let remedy = if failure.to_string().contains("ERR syntax error") {
+                        TOO_OLD
+                    } else {
+                        "The checks need INFO: name a user who may run it with --user"
+                    };
+                    Failure::new(failure.status, format!("{failure}. {remedy}"))
+                })?,
+        );
         let used = file_of(&server.node, &info)?;
         if !host::is_same_file(&used, path) {
             return Err(Failure::failed(format!(

@@ -9,6 +9,9 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+pub(super) const TOO_OLD: &str =
+    "The module needs Redis 7.0.6 or Valkey 8.1, or newer. Upgrade the server first.";
+
 /// The commands with which the module stores and replicates locks.
 const NEEDED_COMMANDS: [&str; 8] = [
     "SET",
@@ -24,9 +27,7 @@ const NEEDED_COMMANDS: [&str; 8] = [
 pub(super) fn check(config: &Config, running: &Running, plan: &mut Plan) {
     let info = &running.info;
     if !info.has_module() && is_too_old(info) {
-        plan.refuse(
-            "The module needs Redis 7.0.6 or Valkey 8.1, or newer. Upgrade the server first.",
-        );
+        plan.refuse(TOO_OLD);
     }
     let evicts_now =
         info.field("maxmemory") != "0" && info.field("maxmemory_policy") != "noeviction";

@@ -37,3 +37,15 @@ on_servers! {
         }
     }
 }
+
+on_servers! {
+    [redis_6_2]
+
+    fn setup_says_that_a_server_is_too_old(flavour) needs(unsupported_server, own_config) {
+        let server = Server::build(flavour).without_module().start();
+        let arguments = format!("setup {}", server.info("server")["config_file"]);
+        let output = redis_lock(&server, &arguments).output().unwrap();
+        assert!(!output.status.success(), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("Upgrade the server first"), "{output:?}");
+    }
+}

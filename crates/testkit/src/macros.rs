@@ -26,7 +26,8 @@ macro_rules! on_every_server {
 /// Use it for a test that CI need not repeat on every server.
 ///
 /// `make test` runs the test on whichever server the machine has, even if that is not in the list. A test for a feature
-/// that some servers lack must therefore also declare the feature in `needs(...)`: see `FEATURES` in `scripts/test`.
+/// that some servers lack must therefore also declare the feature in `needs(...)`: see `FEATURES` in
+/// `tools/runner/needs.py`.
 #[macro_export]
 macro_rules! on_servers {
     (@tests [$($series:ident),+]) => {
