@@ -99,8 +99,8 @@ def planned(layout: type[Replicated], flavour: str, program: Path) -> float:
     with temporary(layout, flavour, timeout_s=sized(5, 30)) as deployment:
         for _ in range(ROUNDS):
             deployment.wait_for_replicas()
-            runbook.run(deployment, runbook.waiting_steps(deployment), program)
-            event = partial(runbook.run, deployment, [runbook.program_step(deployment)], program)
+            runbook.await_supervisors(deployment)
+            event = partial(runbook.fail_over, deployment, program)
             outages.append(measure(deployment, event, interval=0.005))
     cells = (f"{median(times):.2f} ({max(times):.2f})" for times in zip(*outages, strict=True))
     print_row(flavour, f"{layout.__name__}, planned", *cells)
