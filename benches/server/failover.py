@@ -93,17 +93,27 @@ def measure(deployment: Deployment, event: Callable[[], None], interval: float) 
     )
 
 
-def planned(layout: type[Replicated], flavour: str, program: Path) -> float:
-    """Prints a row for `redis-lock failover`, and returns the longest delay."""
+def hooked_restart(deployment: Replicated, program: Path) -> None:
+    """Restarts the primary as systemd does with the stop hook."""
+    primary = deployment.primary()
+    runbook.run(deployment, f"redis-lock failover --before-stop --url redis://{primary}", program)
+    primary.shut_down()
+    primary.start_again()
+
+
+def planned(
+    layout: type[Replicated], steps: Callable[[Replicated, Path], None], flavour: str, program: Path
+) -> float:
+    """Prints a row for a planned change of the primary, and returns the longest delay."""
     outages = []
     with temporary(layout, flavour, timeout_s=sized(5, 30)) as deployment:
         for _ in range(ROUNDS):
             deployment.wait_for_replicas()
             runbook.await_supervisors(deployment)
-            event = partial(runbook.fail_over, deployment, program)
+            event = partial(steps, deployment, program)
             outages.append(measure(deployment, event, interval=0.005))
     cells = (f"{median(times):.2f} ({max(times):.2f})" for times in zip(*outages, strict=True))
-    print_row(flavour, f"{layout.__name__}, planned", *cells)
+    print_row(flavour, f"{layout.__name__}, {steps.__name__}", *cells)
     return max(outage.delay for outage in outages)
 
 
@@ -143,8 +153,18 @@ def main(servers: list[str]) -> None:
     print_row(
         "server", "seconds: median (longest)", "without SET", "without grant", "grant after SET"
     )
-    layouts = sized([Replicated, Monitored, Sharded], [Replicated])
-    delays = [planned(layout, server, program) for server in servers for layout in layouts]
+    changes = [
+        (Replicated, runbook.fail_over),
+        (Monitored, runbook.fail_over),
+        (Sharded, runbook.fail_over),
+        (Monitored, hooked_restart),
+        (Sharded, hooked_restart),
+    ]
+    delays = [
+        planned(layout, steps, server, program)
+        for server in servers
+        for layout, steps in sized(changes, changes[:1])
+    ]
     cases: list[tuple[Any, ...]] = [
         (DurableSingle, crash),
         (Single, crash),
