@@ -1,13 +1,14 @@
 """Follows docs/operate/upgrade.md under load: an upgrade, a restart and a rollback."""
 
 import contextlib
+import tomllib
 from functools import partial
 
 import rolling
 from load import Load, connect
 from support import deployed, is_plain, redis_lock
 
-from testkit import MODULE, Proxy, runbook, wait_until
+from testkit import MODULE, ROOT, Proxy, runbook, wait_until
 from testkit.deployments import DURABLE, Installed, Quorum, Replicated
 
 # No quiet time ends by itself within a test, and a busy machine does not look like a failure.
@@ -15,7 +16,8 @@ PATIENT = {"max_ttl_ms": 600000, "timeout_s": 30}
 
 # The last release whose failovers have no proof, and the last of all.
 WITHOUT_PROOFS = "0.1.1"
-LAST = "0.1.5"
+LAST = "0.1.6"
+CURRENT = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 
 
 def rounds(before):
@@ -42,7 +44,7 @@ def maintain(deployment, options, before):
             load.check(deployment.primary())
             for server in deployment.servers:
                 version = server.info("lock").get("lock_version", WITHOUT_PROOFS)
-                assert (version == before.name) == (release == before), version
+                assert version == (before.name if release == before else CURRENT), version
             expected_proofs += has_proof
             logs = "".join(server.log() for server in deployment.servers)
             assert logs.count("accepted the old primary's proof") == expected_proofs
