@@ -86,6 +86,10 @@ impl From<RedisError> for Failure {
                 status,
                 format!("the redis-lock module is not loaded, or too old: {detail}"),
             ),
+            (_, Some(detail)) if detail.contains("unknown option 'PERMITS'") => Self::new(
+                status,
+                "--permits needs a newer module: upgrade redis-lock on all servers to 0.1.7 or later",
+            ),
             (Some(code), Some(detail)) => Self::new(status, format!("{code} {detail}")),
             _ if error.is_timeout() && !names_cause(&error) => {
                 Self::new(status, format!("no reply in time: {error}"))

@@ -212,6 +212,13 @@ on_servers! {
         assert_eq!(server.dbsize(), 0);
     }
 
+    fn only_several_permits_ask_to_upgrade_an_old_module(flavour) needs(first_release, plaintext) {
+        let module = std::env::var("REDIS_LOCK_MODULE_0_1_3").unwrap();
+        let server = Server::build(flavour).without_module().config("loadmodule", &format!("\"{module}\"")).start();
+        redis_lock(&server, "run --limit 5 --permits 1 job -- true").exits(0);
+        redis_lock(&server, "run --limit 5 --permits 2 job -- true").fails(77, "upgrade redis-lock on all servers");
+    }
+
     /// A job with `--ttl 1h` runs normally after waiting in the queue. A lock granted from the queue can start with a
     /// short lease, which `run` must not mistake for a one-hour lease that is about to expire.
     fn a_long_lease_can_be_granted_from_the_queue(flavour) {
