@@ -11,7 +11,8 @@ interface Pool<Member> {
 }
 
 interface Wrapper<Member> {
-  createPool(): Pool<Member>;
+  /** Returns a rejected promise instead of a pool while all databases are down. */
+  createPool(): Pool<Member> | Promise<never>;
   duplicate(): { readonly controller?: { getDatabases(): unknown[] } };
   on(event: string, listener: () => void): unknown;
 }
@@ -72,7 +73,7 @@ export class MultiDatabase<Member> {
   }
 
   async #borrowMember(): Promise<Member> {
-    const pool = this.#client.createPool();
+    const pool = await this.#client.createPool();
     this.#pool = pool;
     try {
       await new Promise((resolve, reject) => {

@@ -87,6 +87,21 @@ test("one database works, until the client switches to one that was added later"
   await assert.rejects(tryAcquire(client, t.name), REFUSAL);
 });
 
+test("a call fails with the client's own error while its one database is down", async (t) => {
+  const server = await Server.start();
+  const { client } = createMultiDbClient({
+    databases: [database(server)],
+    healthCheck,
+    failureDetector: { minNumOfFailures: 1 },
+  });
+  await client.connect();
+  t.after(() => client.destroy());
+  const isDown = new Promise((resolve) => client.once("all-databases-down", resolve));
+  await server.stop();
+  await isDown;
+  await assert.rejects(tryAcquire(new Quorum([client]), t.name), /All databases are .*unavailable/);
+});
+
 test("one database works as the coordinator of a Quorum", async (t) => {
   const server = await Server.start("--loadmodule", MODULE.replace(/lock\.so$/, "quorum.so"));
   const { client } = await connect(t, server);
