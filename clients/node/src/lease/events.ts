@@ -3,7 +3,6 @@
 
 import { AsyncResource } from "node:async_hooks";
 import { channel } from "node:diagnostics_channel";
-// Imported because fake timers replace the global `setImmediate`, and would hold the events back.
 import { setImmediate } from "node:timers";
 import { LockError, warn } from "../protocol/errors.js";
 
@@ -42,6 +41,10 @@ export type LockEvent = AcquisitionEvent | HoldEvent;
 
 export const acquisitions = channel("redis-lock-client:acquisition");
 export const holds = channel("redis-lock-client:hold");
+
+// Keep the real function. Fake timers replace `setImmediate` later, also in `node:timers`, and one
+// callback that they discard would stop the queue of events for good.
+const inNextTurn = setImmediate;
 
 const MAX_PENDING = 1024;
 /** Each function publishes one hold event that `Hold.endLater` has deferred. */
@@ -107,7 +110,7 @@ export class Hold extends AsyncResource {
   /** Publishes the event in a later turn of the event loop, in the acquiring call's context. */
   endLater(now: number, outcome: HoldEvent["outcome"], cause?: string): void {
     if (pending.length < MAX_PENDING) {
-      if (pending.length === 0) setImmediate(publishNext);
+      if (pending.length === 0) inNextTurn(publishNext);
       pending.push(() => this.runInAsyncScope(() => this.end(now, outcome, cause)));
     } else if (!hasLoggedDrop) {
       hasLoggedDrop = true;
@@ -119,7 +122,7 @@ export class Hold extends AsyncResource {
 /** Publishes one event per turn of the event loop, so that renewals can run between the events. */
 function publishNext(): void {
   const publish = pending.shift();
-  if (pending.length > 0) setImmediate(publishNext);
+  if (pending.length > 0) inNextTurn(publishNext);
   else hasLoggedDrop = false;
   publish?.();
 }

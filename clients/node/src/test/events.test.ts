@@ -189,6 +189,18 @@ test("a loss is reported after its notice, in a later turn, and in its holder's 
   assert.deepEqual(events, ["second lost second", "first released other"]);
 });
 
+test("fake timers do not hold back a loss in the CommonJS build", async (t) => {
+  const require = createRequire(import.meta.url);
+  const server = new (require("../cjs/testing/memory-server.js").MemoryServer)();
+  const events = record(t);
+  await require("../cjs/index.js").acquire(server, "k");
+  t.mock.timers.enable({ apis: ["setImmediate"] });
+  server.revoke("k");
+  t.mock.timers.reset();
+  await nextTurn();
+  assert.deepEqual(events, ["k granted", "k lost"]);
+});
+
 test("keys that a cancelled call gives up are reported in that call's context", async (t) => {
   const server = new MemoryServer();
   const events = record(t);
