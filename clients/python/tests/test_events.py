@@ -10,9 +10,11 @@ import re
 import subprocess
 import sys
 import threading
+import weakref
 
 import pytest
 import redis
+import redis.asyncio
 
 from redis_lock_client import (
     AsyncLock,
@@ -113,6 +115,18 @@ def test_redis_pys_lock_with_a_timeout_is_lost_at_its_extended_end(memory, heard
     heard.wait_for("k granted", "k lost")
     assert "fixed lease" in heard.events[1].cause
     assert 0.2 <= heard.events[1].seconds < 60
+
+
+def test_redis_pys_lock_with_a_timeout_does_not_keep_its_event_loop(server, heard):
+    async def main():
+        async with redis.asyncio.Redis(port=server.port) as client:
+            assert await client.lock("timed", timeout=60, lock_class=AsyncRedisPyLock).acquire()
+        return weakref.ref(asyncio.get_running_loop())
+
+    loop = asyncio.run(main())
+    gc.collect()
+    assert loop() is None
+    heard.wait_for("timed granted", "timed abandoned")
 
 
 @pytest.mark.parametrize("finder", ["release", "reacquire"])

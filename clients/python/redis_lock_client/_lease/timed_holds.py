@@ -4,10 +4,13 @@ The package keeps no `Lease` for such a lock, because any object with the token 
 release it. A `TimedHold` follows what this process learns of the lock, and sends nothing.
 """
 
+import functools
 import math
+import weakref
 
 from .._protocol.commands import Holder
 from .._protocol.replies import with_ttl
+from .._runtime.base import Runtime
 from .._transport.session import Session
 from .lease import FIXED_LEASE_OVER
 from .release import GONE
@@ -15,6 +18,8 @@ from .watch import Watch
 
 # Keyed by session, key and owner, with the latest grant last.
 _holds: dict[tuple[Session, bytes, bytes], list["TimedHold"]] = {}
+# The runtimes that will call `_abandon_all` when their event loop shuts down.
+_hooked: weakref.WeakSet[Runtime] = weakref.WeakSet()
 
 
 class TimedHold:
@@ -26,7 +31,11 @@ class TimedHold:
         self._end = 0.0
 
     def start(self, end: float) -> None:
-        with self._session.runtime.mutex:
+        runtime = self._session.runtime
+        with runtime.mutex:
+            if runtime not in _hooked:
+                _hooked.add(runtime)
+                runtime.at_shutdown(functools.partial(_abandon_all, runtime))
             _holds.setdefault(self._name, []).append(self)
             self.move_end(end)
 
@@ -60,6 +69,15 @@ class TimedHold:
     def _lose(self, cause: str) -> None:
         self.stop()
         self.watch.end("lost", cause)
+
+
+async def _abandon_all(runtime: Runtime) -> None:
+    """Ends the holds whose timers will never fire, so that `_holds` does not keep their loop."""
+    for (session, _, _), holds in _holds.copy().items():
+        if session.runtime is runtime:
+            for hold in holds:
+                hold.stop()
+                hold.watch.end("abandoned", "its event loop has ended")
 
 
 def timed_hold_of(session: Session, key: bytes, owner: bytes) -> TimedHold | None:
