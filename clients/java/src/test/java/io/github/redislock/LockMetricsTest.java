@@ -81,7 +81,7 @@ class LockMetricsTest {
                             false),
                     Application.class);
             assertFalse(context.getBeanFactory().containsSingleton(LAZY_LOCKS));
-            assertEquals(List.of(), registry.getMeters());
+            assertEquals(List.of(), ownMeters());
 
             RedisLocks locks = context.getBean(RedisLocks.class);
             for (int number = 0; number < 5; number++) {
@@ -99,7 +99,7 @@ class LockMetricsTest {
             assertEquals(5, timer("hold", "released").count());
             assertTrue(timer("hold", "lost").totalTime(TimeUnit.MILLISECONDS) >= 50);
             assertEquals(1, registry.get("redis.lock.losses").counter().count());
-            for (Meter meter : registry.getMeters()) {
+            for (Meter meter : ownMeters()) {
                 meter.getId().getTags().forEach(tag -> assertEquals("outcome", tag.getKey()));
             }
             context.close();
@@ -109,7 +109,7 @@ class LockMetricsTest {
     /** The factories are of an unsupported kind, so creating the lazy bean would fail. */
     @ParameterizedTest
     @ValueSource(ints = {0, 1, 2})
-    void noConnectionFactoryKeepsTheApplicationFromStarting(int factories) {
+    void anApplicationStartsWithNoTwoOrUnsupportedConnectionFactories(int factories) {
         for (int number = 0; number < factories; number++) {
             context.registerBean(
                     "factory" + number, RedisConnectionFactory.class, this::unsupportedFactory);
@@ -239,6 +239,13 @@ class LockMetricsTest {
                         Thread.currentThread().getContextClassLoader(),
                         new Class<?>[] {RedisConnectionFactory.class},
                         (proxy, method, arguments) -> method.invoke(identity, arguments));
+    }
+
+    /** Leaves out the gauges that Spring Integration registers in a full application. */
+    private List<Meter> ownMeters() {
+        return registry.getMeters().stream()
+                .filter(meter -> !meter.getId().getName().startsWith("spring.integration."))
+                .toList();
     }
 
     private Timer timer(String name, String outcome) {
