@@ -12,22 +12,26 @@ import java.util.ArrayList;
 import java.util.List;
 
 /**
- * Adds {@link LockMeters} as a listener to each {@link RedisLocks} bean that Spring creates. It
- * never asks for such a bean, because the lazy one fails with some connection factories.
+ * Adds {@link LockMeters} as a listener to each {@link RedisLocks} bean that Spring creates. This
+ * class never requests such a bean itself: the auto-configured bean is lazy, and creating it fails
+ * with an unsupported connection factory.
  *
- * <p>It looks for the registry only after the singletons exist. A registry that is created together
- * with the post-processors would miss Spring Boot's filters and common tags.
+ * <p>The registry is looked up only after all singletons exist. An earlier lookup would create the
+ * registry before Spring Boot can apply its meter filters and common tags.
  */
 final class LockMetricsPostProcessor
         implements BeanPostProcessor, BeanFactoryAware, SmartInitializingSingleton {
-    /** The beans that were created before the search for the registry. */
+    /** The {@link RedisLocks} beans that were created before the registry was looked up. */
     private final List<RedisLocks> early = new ArrayList<>();
 
     private BeanFactory beans;
     private boolean hasSearched;
     private MeterRegistry registry;
 
-    /** Created for the first bean, so that an application without locks gets no meters. */
+    /**
+     * Null until the first {@link RedisLocks} bean is measured, so that an application without
+     * locks gets no meters.
+     */
     private LockMeters meters;
 
     @Override
@@ -61,7 +65,8 @@ final class LockMetricsPostProcessor
             if (meters == null) {
                 meters = new LockMeters(registry);
             }
-            // One object can be several beans. Adding the same listener again has no effect.
+            // One RedisLocks object can be registered as several beans. Its events still count
+            // once, because adding the same listener again has no effect.
             locks.addListener(meters);
         }
     }

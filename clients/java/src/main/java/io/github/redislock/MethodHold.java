@@ -20,8 +20,9 @@ final class MethodHold {
     private final Lock lock;
 
     /**
-     * The leases that this call entered. After a loss the thread may lock the same key again, and
-     * the {@link Lock} would then report the new lease as held and hide the loss.
+     * The leases that this call acquired or re-entered, by key. They are checked instead of the
+     * {@link Lock}: after a loss the thread may lock the same key again, and the {@link Lock} would
+     * then report the new lease as held.
      */
     private final Map<String, Lease> leases = new LinkedHashMap<>();
 

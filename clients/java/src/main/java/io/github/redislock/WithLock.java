@@ -48,9 +48,15 @@ public @interface WithLock {
      */
     boolean shared() default false;
 
-    /** The number of permits, which makes the lock a semaphore. This needs a single key. */
+    /**
+     * The total number of permits. A value above 1 makes the lock a semaphore, which needs a single
+     * key.
+     */
     int limit() default 1;
 
-    /** How many of the {@link #limit()}'s permits each call takes, all at once. */
+    /**
+     * How many of the semaphore's permits each call takes at once. This must not exceed {@link
+     * #limit()}.
+     */
     int permits() default 1;
 }

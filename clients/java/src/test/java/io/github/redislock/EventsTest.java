@@ -40,14 +40,17 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.Lock;
 import java.util.function.Consumer;
 
-/** The cases of events that only Java has. The shared ones are in the conformance suite. */
+/**
+ * Tests the lock events that are specific to Java. The conformance suite has the cases that all
+ * packages share.
+ */
 @Timeout(120)
 class EventsTest {
     private final MemoryServer memory = new MemoryServer();
     private final RedisLocks locks = new RedisLocks(memory);
     private final Recorder recorder = new Recorder();
 
-    /** Listeners that block wait for this future. */
+    /** A listener that a test needs to block waits for this future. */
     private final CompletableFuture<Void> gate = new CompletableFuture<>();
 
     private static final class Recorder implements Consumer<LockEvent> {
@@ -119,8 +122,9 @@ class EventsTest {
     void listenersOfAsynchronousCallsMayUseTheClientAndBlock(String client) throws Exception {
         try (ServerProcess server = new ServerProcess();
                 RedisLocks real = new RedisLocks(Connections.open(client, server.port))) {
-            // A blocking request throws on an event loop. It would never end on the thread that
-            // sends the renewals of Jedis, and the timer has to end the wait for the busy key.
+            // The listener records an event only if both of its calls finish, which shows that it
+            // runs on a safe thread. extend() would throw on an event loop, and would hang on the
+            // thread that sends the renewals of Jedis. isBusy() would hang on the timer thread.
             LockHandle other = real.get("other").acquire();
             real.addListener(
                     event -> {
@@ -201,7 +205,8 @@ class EventsTest {
             assertEquals("its thread ended without unlocking it", recorder.cause);
             warnings.await("its holder ended without releasing it");
         }
-        // Queued events keep their order, so a second event of k would come before this loss.
+        // Check that the expiry of "k" causes no second event. Queued events are delivered in
+        // order, so such an event would arrive before the loss of "next".
         locks.get("next").acquire();
         memory.revoke("next");
         recorder.await("next GRANTED", "next LOST");

@@ -26,12 +26,12 @@ import java.util.ArrayList;
 import java.util.Iterator;
 import java.util.List;
 
-/** A socket for Jedis without a network. A subclass plays the server. */
+/** An in-memory socket for Jedis. A subclass supplies the server's replies. */
 public abstract class FakeSocket extends Socket {
     private InputStream unread = InputStream.nullInputStream();
     private volatile int timeout;
 
-    /** Returns the package's adapter for a Jedis client with these sockets. */
+    /** Returns the package's adapter for a Jedis client that gets its sockets from this factory. */
     public static Adapter adapterOver(JedisSocketFactory sockets) {
         var config = DefaultJedisClientConfig.builder().build();
         var factory =

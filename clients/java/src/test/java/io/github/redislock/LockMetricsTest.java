@@ -36,7 +36,10 @@ import java.util.Map;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BooleanSupplier;
 
-/** Runs with every version of Spring Boot, and with the Micrometer that this version manages. */
+/**
+ * Tests the Micrometer metrics. Runs with every tested version of Spring Boot, and with the version
+ * of Micrometer that each of them manages.
+ */
 @Timeout(120)
 class LockMetricsTest {
     private static final String LAZY_LOCKS = "io.github.redislock.redisLocks";
@@ -48,7 +51,10 @@ class LockMetricsTest {
     @EnableAutoConfiguration
     static class Application {}
 
-    /** Starts faster than {@link Application}, and has no connection factory of Boot's. */
+    /**
+     * An application with only this package's auto-configurations. It starts faster than {@link
+     * Application}, and Spring Boot creates no connection factory for it.
+     */
     @ImportAutoConfiguration({
         RedisLocksAutoConfiguration.class,
         LockMetricsAutoConfiguration.class
@@ -106,7 +112,10 @@ class LockMetricsTest {
         }
     }
 
-    /** The factories are of an unsupported kind, so creating the lazy bean would fail. */
+    /**
+     * The metrics must not create the lazy {@link RedisLocks} bean. Creating it would fail here,
+     * because the package does not support these connection factories.
+     */
     @ParameterizedTest
     @ValueSource(ints = {0, 1, 2})
     void anApplicationStartsWithNoTwoOrUnsupportedConnectionFactories(int factories) {
@@ -148,7 +157,7 @@ class LockMetricsTest {
         assertEquals(1, timer("hold", "released").count());
     }
 
-    /** Spring Boot configures registries in a post-processor like this one. */
+    /** Adds a common tag to each registry from a post-processor, as Spring Boot Actuator does. */
     static class Tagging implements BeanPostProcessor {
         @Bean
         static MeterRegistry tagged() {
@@ -186,7 +195,10 @@ class LockMetricsTest {
         assertEquals(List.of(), registry.getMeters());
     }
 
-    /** This class must not refer to the enclosing one, which needs Micrometer. */
+    /**
+     * An application that the test loads without Micrometer on the class path. It must not use the
+     * enclosing test class, which needs Micrometer.
+     */
     public static class WithoutMicrometer implements BooleanSupplier {
         @Override
         public boolean getAsBoolean() {
@@ -241,7 +253,7 @@ class LockMetricsTest {
                         (proxy, method, arguments) -> method.invoke(identity, arguments));
     }
 
-    /** Leaves out the gauges that Spring Integration registers in a full application. */
+    /** Returns the registry's meters, except the gauges that Spring Integration registers. */
     private List<Meter> ownMeters() {
         return registry.getMeters().stream()
                 .filter(meter -> !meter.getId().getName().startsWith("spring.integration."))

@@ -12,7 +12,10 @@ import org.springframework.context.annotation.AnnotationConfigApplicationContext
 
 import java.util.List;
 
-/** The cases of permits that only Java has. The shared ones are in the conformance suite. */
+/**
+ * Tests the uses of permits that are specific to Java. The conformance suite has the cases that all
+ * packages share.
+ */
 @Timeout(60)
 class PermitsTest {
     private final MemoryServer memory = new MemoryServer();

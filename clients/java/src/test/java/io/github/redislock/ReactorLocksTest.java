@@ -364,7 +364,8 @@ class ReactorLocksTest {
 
                             @Override
                             protected void hookOnError(Throwable failure) {
-                                // The future has the failure, so Reactor need not log it.
+                                // The test reads the failure from the future. Ignore it here, or
+                                // Reactor would log it.
                             }
                         });
         return end;

@@ -49,7 +49,7 @@ class ReactorSchedulingTest {
     private final ReactorLocks reactor = new ReactorLocks(locks);
     private final RedisLock job = locks.get("k").withHoldAtLeast(Duration.ofSeconds(20));
 
-    /** Tasks that a test blocks wait for this future. */
+    /** A task that a test needs to block waits for this future. */
     private final CompletableFuture<Void> end = new CompletableFuture<>();
 
     private final BlockingQueue<Runnable> tasks = new LinkedBlockingQueue<>();

@@ -34,7 +34,10 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
 
-/** Two applications add to one row of PostgreSQL, under locks on a real server. */
+/**
+ * Checks that no update is lost when two applications increment one PostgreSQL row under
+ * {@code @WithLock}, with locks on a real server.
+ */
 @Timeout(180)
 @TestInstance(TestInstance.Lifecycle.PER_CLASS)
 class WithLockPostgresTest {

@@ -14,7 +14,7 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
 
-/** The listener that an {@code observe} request adds. */
+/** The event listener that the driver adds when a scenario sends an {@code observe} request. */
 final class Listener implements Consumer<LockEvent> {
     private final RedisLocks locks;
     private final String does;

@@ -18,7 +18,10 @@ import java.util.List;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 
-/** Runs a case directly on the internal classes, in the way that the asynchronous API uses them. */
+/**
+ * Runs a case of the lease table directly on the internal classes, in the way that the asynchronous
+ * API uses them.
+ */
 final class AsyncSubject implements Subject {
     private final Acquirer acquirer;
     private final JSONObject options;

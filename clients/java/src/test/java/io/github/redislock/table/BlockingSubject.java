@@ -13,7 +13,10 @@ import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 
-/** The base of the subjects that run a case through the blocking public API. */
+/**
+ * The base class for each {@link Subject} that runs a case of the lease table through the blocking
+ * public API.
+ */
 abstract class BlockingSubject implements Subject {
     final Threads threads;
     final RedisLocks locks;

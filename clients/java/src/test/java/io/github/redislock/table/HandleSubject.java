@@ -14,7 +14,8 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * Runs a case on a {@link LockHandle}. Each call gets its own thread, so that calls can overlap.
+ * Runs a case of the lease table on a {@link LockHandle}. Each call gets its own thread, so that
+ * calls can overlap.
  */
 final class HandleSubject extends BlockingSubject {
     private final RedisLock lock;

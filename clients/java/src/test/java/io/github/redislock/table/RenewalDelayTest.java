@@ -17,14 +17,20 @@ import org.junit.jupiter.params.provider.CsvSource;
 import java.util.List;
 import java.util.concurrent.TimeUnit;
 
-/** When a queue of renewals causes a warning. The limit is one second, a sixth of the lease. */
+/**
+ * Tests when queued renewals cause the warning that renewals are falling behind. The threshold is a
+ * wait of one second, which is a sixth of the lease.
+ */
 class RenewalDelayTest {
     private static final long TTL = TimeUnit.SECONDS.toNanos(6);
 
     private final FakeScheduler scheduler = new FakeScheduler();
     private final ScriptedAdapter adapter = new ScriptedAdapter(scheduler, false);
 
-    /** After each of the pauses, in milliseconds, the server answers all requests in flight. */
+    /**
+     * Each case lists pauses in milliseconds. After each pause, the scripted server answers all
+     * requests that are in flight.
+     */
     @ParameterizedTest
     @CsvSource({
         "false, 400 400 400 400 400 400, 1",
@@ -54,7 +60,8 @@ class RenewalDelayTest {
                 batch.forEach(sent -> sent.attempt().complete(1L, null));
                 scheduler.runUntilIdle();
             }
-            // Warnings are logged on another thread, so wait for one that comes after them all.
+            // Warnings are logged asynchronously. Log a marker and wait for it, so that the count
+            // includes the earlier warnings.
             Log.warn("the case has ended", pauses);
             warnings.await("the case has ended");
             assertEquals(expected, warnings.count("renewals are falling behind"));

@@ -18,8 +18,8 @@ import java.util.concurrent.TimeUnit;
 import java.util.stream.Collectors;
 
 /**
- * Runs a case on a {@link RedisMultiLock}. All calls run on one thread, because the lock belongs to
- * a thread.
+ * Runs a case of the lease table on a {@link RedisMultiLock}. All calls run on one thread, because
+ * the lock belongs to a thread.
  */
 final class SeveralSubject extends BlockingSubject {
     private record Task(Runnable work, CompletableFuture<Task> next) {}

@@ -27,6 +27,7 @@ interface Subject {
     String describeLoss();
 
     default void close() {
-        // Only subjects that have their own threads need to override this.
+        // The default does nothing. Only a subject that starts its own threads overrides this
+        // method.
     }
 }

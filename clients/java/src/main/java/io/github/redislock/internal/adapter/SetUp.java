@@ -8,7 +8,7 @@ import java.util.function.Supplier;
 public final class SetUp {
     private SetUp() {}
 
-    /** Runs the steps, and closes the resource if they throw. */
+    /** Returns the result of {@code steps}. If they throw, this runs {@code close} and rethrows. */
     public static <T> T orClose(Runnable close, Supplier<T> steps) {
         try {
             return steps.get();

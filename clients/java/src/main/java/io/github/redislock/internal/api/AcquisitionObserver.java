@@ -3,12 +3,14 @@ package io.github.redislock.internal.api;
 import io.github.redislock.internal.lease.Lease;
 
 /**
- * Reports how one acquisition ended. Call exactly one method, on a thread where the application's
- * listeners may block. No method throws.
+ * Reports to the application's listeners how one acquisition ended. Call exactly one of the
+ * methods, on a thread where the listeners may block. The methods never throw.
  */
 @SuppressWarnings("PMD.UncommentedEmptyMethodBody") // NONE inherits the empty methods.
 public interface AcquisitionObserver {
-    /** The observer of an acquisition that began while there was no listener. */
+    /**
+     * An observer that does nothing. It is used if there is no listener when an acquisition begins.
+     */
     AcquisitionObserver NONE = new AcquisitionObserver() {};
 
     /** Reports the grant, and arranges for the end of the lease to be reported too. */

@@ -40,7 +40,7 @@ public final class ElasticStart {
 
     private final Disposable.Composite tasks = Disposables.composite();
 
-    /** Completed by the first task that runs, or by the cancellation. */
+    /** Completes when the first submitted task runs, or when the flux is cancelled. */
     private final CompletableFuture<Void> taken = new CompletableFuture<>();
 
     /** The thread that is subscribing to the work, or null. */

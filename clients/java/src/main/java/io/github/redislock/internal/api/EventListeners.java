@@ -64,11 +64,15 @@ public final class EventListeners {
             }
             isDraining = true;
         }
-        // Scheduler.callBack would let a slow listener delay the onLost tasks that run there.
+        // Use runStages instead of callBack. The onLost tasks run on the threads of callBack, where
+        // a slow listener would delay them.
         scheduler.runStages(this::drain);
     }
 
-    /** A listener that is written in Kotlin can throw {@link InterruptedException}. */
+    /**
+     * Sets the thread's interrupt flag again if a listener threw {@link InterruptedException}. A
+     * listener can throw that checked exception if it is written in Kotlin.
+     */
     private static void restoreInterrupt(Throwable failure) {
         if (failure instanceof InterruptedException) {
             Thread.currentThread().interrupt();
@@ -85,7 +89,8 @@ public final class EventListeners {
 
     private void drain() {
         for (LockEvent event = next(); event != null; event = next()) {
-            // Clear an interrupt that a listener has left, or it would disturb the next delivery.
+            // Clear the interrupt flag in case a listener has set it, or the next listener's
+            // blocking calls would fail.
             Thread.interrupted();
             deliver(event);
         }

@@ -13,8 +13,9 @@ import java.util.Map;
 import java.util.function.Consumer;
 
 /**
- * Records lock events in Micrometer. Keys are not tags, because their number has no bound. All
- * meters exist from the start, so that a monitoring system sees the first loss as a rise from zero.
+ * Records lock events in Micrometer. Lock keys are not used as tags, because their cardinality is
+ * unbounded. The constructor registers all meters, so that a monitoring system sees the first loss
+ * as an increase from zero.
  */
 public final class LockMeters implements Consumer<LockEvent> {
     private final Map<Acquisition.Outcome, Timer> waits = new EnumMap<>(Acquisition.Outcome.class);

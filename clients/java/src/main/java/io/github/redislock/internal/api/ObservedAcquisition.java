@@ -26,8 +26,8 @@ final class ObservedAcquisition implements AcquisitionObserver {
     public void onGranted(Lease lease) {
         ObservedHold hold = new ObservedHold(listeners, lease);
         deliver(Outcome.GRANTED, OptionalLong.of(lease.grant.token()), Optional.empty());
-        // Observe the lease only now, so that the event of a loss cannot overtake that of the
-        // grant.
+        // Attach the observer only after the grant's event has been delivered. Otherwise the event
+        // of an early loss could reach a listener first.
         lease.setObserver(hold);
     }
 

@@ -9,8 +9,9 @@ import java.time.Duration;
 import java.util.Optional;
 
 /**
- * Turns the end of a lease into exactly one {@link LockEvent.Hold}. If a release or an export is
- * waiting for that end, its caller delivers the event. Otherwise the event is queued.
+ * Turns the end of a lease into exactly one {@link LockEvent.Hold}. If the application is in a call
+ * that releases or exports the lock when the lease ends, that call delivers the event. Otherwise
+ * the event is queued for another thread.
  */
 final class ObservedHold implements HoldObserver {
     private final EventListeners listeners;
@@ -51,7 +52,8 @@ final class ObservedHold implements HoldObserver {
 
     /** Returns the event if the hold has ended and no earlier call has returned the event. */
     private Optional<LockEvent> takeEvent() {
-        // Read this first: a release that fails between the two reads must not count as released.
+        // Read isSettled before abandonCause. In the other order, a release that fails between the
+        // two reads would be reported as RELEASED.
         boolean isSettled = lease.isSettled();
         String abandonCause = lease.abandonCause();
         if (isReported || !isSettled && abandonCause == null) {

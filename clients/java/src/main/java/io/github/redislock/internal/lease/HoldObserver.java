@@ -1,20 +1,31 @@
 package io.github.redislock.internal.lease;
 
-/** Learns when a {@link Lease} ends, and whether a call of the application is waiting for that. */
+/**
+ * Is notified when a {@link Lease} ends, and before and after each call in which the application
+ * releases or exports that lease.
+ */
 @SuppressWarnings("PMD.UncommentedEmptyMethodBody") // NONE inherits the empty methods.
 public interface HoldObserver {
-    /** The observer of a lease that was acquired while there was no listener. */
+    /**
+     * An observer that does nothing. It is used for a lease that was acquired without a listener.
+     */
     HoldObserver NONE = new HoldObserver() {};
 
     /**
-     * Called when the lease has ended or was abandoned, possibly more than once. It must not block,
-     * because it may run on the timer, on an event loop or under a mutex.
+     * Called when the lease has ended or was abandoned, possibly more than once. This method must
+     * not block, because it may run on the timer thread, on an event loop or under a mutex.
      */
     default void onEnd() {}
 
-    /** Called before the application releases or exports. {@link #afterCall} must follow. */
+    /**
+     * Called before the application releases or exports the lock. A call of {@link #afterCall} must
+     * follow.
+     */
     default void beforeCall() {}
 
-    /** Called when that release or export is about to return, on a thread that may block. */
+    /**
+     * Called just before a release or an export returns to the application, on a thread where
+     * listeners may block.
+     */
     default void afterCall() {}
 }

@@ -44,8 +44,8 @@ final class Workers {
      * queue the task.
      */
     boolean tryExecute(Runnable task) {
-        // While there is a backlog, leave new threads to retry(): the JVM logs every failure to
-        // start one.
+        // While there is a backlog, only retry() tries to start threads, because the JVM logs every
+        // failure to start one.
         return backlog.isEmpty() && start(task);
     }
 
@@ -84,7 +84,7 @@ final class Workers {
 
     private void drain() {
         for (Runnable task = backlog.poll(); task != null; task = backlog.poll()) {
-            // An interrupt that the previous task has left must not reach this one.
+            // Clear the interrupt flag, in case the previous task has left it set.
             Thread.interrupted();
             task.run();
         }

@@ -32,12 +32,13 @@ final class RenewalDelay {
         attempt.queuedAt = timeWithoutOutages();
     }
 
-    /** Checks the wait of a renewal that has just left the queue. */
+    /** Logs the warning if a renewal that has just left the queue waited there for too long. */
     void onDequeued(Attempt renewal, boolean isQueueEmpty) {
         if (isFailing) {
             return;
         }
-        // Two thirds of the lease are left when a renewal is queued, so this warns before a loss.
+        // A renewal is queued while two thirds of its lease are left. Warning after a wait of one
+        // sixth therefore comes well before the lock is lost.
         long limit = Math.max(renewal.request.renewalLength() / 6, Protocol.FIRST_BACKOFF);
         long waited = timeWithoutOutages() - renewal.queuedAt;
         if (waited <= limit) {
@@ -52,7 +53,10 @@ final class RenewalDelay {
         }
     }
 
-    /** Records the reply to a request, or its failure. Call this before sending the next one. */
+    /**
+     * Records that a request was answered or has failed. Call this before taking the next request
+     * from the queue, so that an outage is excluded from that request's wait.
+     */
     void onOutcome(Attempt attempt, Throwable failure) {
         if (failure != null) {
             isFailing = true;
@@ -61,7 +65,9 @@ final class RenewalDelay {
         long now = scheduler.now();
         long roundTrip = now - attempt.sentAt();
         long silence = now - lastReply;
-        // A slow link takes about as long for each reply, whereas a stall delays one by far more.
+        // Count as an outage all the time since the last reply if a request has failed meanwhile.
+        // Otherwise count only the time beyond twice the previous round trip: on a slow link all
+        // replies take about equally long, whereas a stall delays one reply by far more.
         outageTime +=
                 isFailing ? silence : Math.max(0, Math.min(silence, roundTrip) - 2 * lastRoundTrip);
         isFailing = false;

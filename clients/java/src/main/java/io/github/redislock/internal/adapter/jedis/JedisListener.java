@@ -46,8 +46,9 @@ final class JedisListener extends JedisPubSub {
     }
 
     /**
-     * Takes the monitor, and so waits for the thread in {@link #end}. That thread may still be
-     * using the connection's output buffer when the reply arrives.
+     * Takes this object's monitor, to wait until {@link #end} has returned on the other thread.
+     * That thread may still be using the connection's output buffer when the reply to {@code
+     * UNSUBSCRIBE} arrives.
      */
     @Override
     public void onUnsubscribe(String channel, int count) {

@@ -59,7 +59,9 @@ public final class LockedMethod {
         }
     }
 
-    /** Names the annotation and its method, for the start of an error message. */
+    /**
+     * Returns a prefix for error messages, which names the annotation, the class and the method.
+     */
     public String name() {
         return name;
     }
@@ -81,7 +83,7 @@ public final class LockedMethod {
     }
 
     /**
-     * Returns the keys of a call.
+     * Returns the keys to lock for a call with these arguments.
      *
      * @throws IllegalArgumentException if an argument cannot be part of a key
      */

@@ -11,7 +11,10 @@ import java.util.Set;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.Future;
 
-/** Refuses methods that a proxy cannot intercept, or whose work would run after the release. */
+/**
+ * Rejects a {@code @WithLock} method if a Spring proxy cannot intercept it, or if its work would
+ * continue after the lock has been released.
+ */
 final class Protectable {
     /** The reactive types, listed by name because their libraries may not be on the class path. */
     private static final Set<String> PUBLISHERS =
