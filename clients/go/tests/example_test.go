@@ -117,7 +117,7 @@ func redlock(ctx context.Context, first, second string) error {
 func scheduledJob(ctx context.Context, locks *redislock.Locks) error {
 	lock, ok, err := locks.TryAcquire(ctx, "nightly", redislock.TTL(time.Minute), redislock.HoldAtLeast(time.Minute))
 	if !ok {
-		return err
+		return err // nil if the lock is busy
 	}
 	defer lock.Release(ctx)
 	return writeReport(lock.Context())

@@ -143,6 +143,11 @@ func TestReadmeShowsTheExamples(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	tracing, err := os.ReadFile("tracing/example_test.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	examples = append(examples, tracing...)
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllSubmatch(append(readme, reference...), -1)
 	if len(blocks) == 0 {
 		t.Fatal("there is no code")
