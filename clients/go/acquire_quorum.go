@@ -13,9 +13,10 @@ import (
 
 const (
 	probeInterval = time.Second
-	// After so many probes in a row that find no reason to wait, a blocked connection counts as dead.
+	// A connection that waits in BLOCK counts as dead after this many probes in a row have found the lock free, or
+	// already granted to the waiting attempt.
 	suspiciousProbes = 3
-	// Older ones are left to their release in the background.
+	// An acquisition remembers this many abandoned attempts. Older attempts are released only in the background.
 	rememberedAttempts = 8
 )
 
@@ -23,10 +24,11 @@ const (
 type quorumAcquisition struct {
 	settings
 	*session
-	deadline  time.Time
-	granted   *term
-	cause     error    // The last real error since a coordinator last said that the lock is taken.
-	abandoned []holder // The last attempts whose replies were lost.
+	deadline time.Time
+	granted  *term
+	// cause is the last error, other than errNoReply, since a coordinator last answered that the lock is taken.
+	cause     error
+	abandoned []holder // The most recent attempts that failed but may have been granted the lock.
 	cleanUps  sync.WaitGroup
 }
 
@@ -44,7 +46,8 @@ func (a *quorumAcquisition) run(ctx context.Context) (*term, error) {
 			defer shared.head.give()
 			return a.repeat(ctx, shared)
 		}
-		// Only a coordinator can say that the lock is busy.
+		// The wait ended in the local queue. Report ErrBusy only if a coordinator has said that the lock is taken.
+		// Otherwise, ask a coordinator now.
 		if shared.isContended.Load() {
 			return nil, ErrBusy
 		}
@@ -60,7 +63,9 @@ func (a *quorumAcquisition) repeat(ctx context.Context, queue *localQueue) (*ter
 	for pauses, failures := a.backoff(), 0; ctx.Err() == nil; {
 		began := time.Now()
 		t, err := a.ask(ctx, queue.isContended.Load() && a.rest() > 0, pauses.untried())
-		if t == nil && err == nil && len(a.abandoned) > 0 { // An earlier attempt of this call may be the holder.
+		// The lock is taken, but its holder may be an abandoned attempt of this same call. Release those, and ask
+		// again.
+		if t == nil && err == nil && len(a.abandoned) > 0 {
 			if err = a.releaseAbandoned(ctx); err == nil {
 				continue
 			}
@@ -100,8 +105,8 @@ func (a *quorumAcquisition) releaseAbandoned(ctx context.Context) error {
 	return nil
 }
 
-// share returns the time for an attempt without BLOCK. A silent coordinator must leave some for the others, and the last
-// one has the rest.
+// share returns the timeout for an attempt that does not block. The remaining time is divided among the untried
+// coordinators, so that an unresponsive one leaves time for the others. The last one gets the full attempt timeout.
 func (a *quorumAcquisition) share(ctx context.Context, untried int) time.Duration {
 	if untried == 1 {
 		return attemptTimeout
@@ -113,8 +118,8 @@ func (a *quorumAcquisition) share(ctx context.Context, untried int) time.Duratio
 	return left / time.Duration(untried)
 }
 
-// ask sends one LOCK.QACQUIRE, and returns two nils if the lock is taken. The request cannot be sent again, but its
-// owner is unique, so whatever it was granted can be released.
+// ask sends one LOCK.QACQUIRE, and returns (nil, nil) if the lock is taken. The request is not safe to resend. Each
+// attempt therefore has a unique owner, by which its grant can be released if the reply is lost.
 func (a *quorumAcquisition) ask(ctx context.Context, blocks bool, untried int) (*term, error) {
 	h := a.holder
 	h.owner += ":" + randomID()
@@ -143,8 +148,9 @@ func (a *quorumAcquisition) ask(ctx context.Context, blocks bool, untried int) (
 	return t, err
 }
 
-// accept counts the validity from the request, since a reply can be late. So a wait uses it up, and a renewal has to
-// start it anew.
+// accept turns a reply into a term. The lease is counted from when the request was sent, because the reply may have
+// been delayed. Time spent waiting for the lock thus uses up the lease, and accept then renews it before the caller
+// gets the lock.
 func (a *quorumAcquisition) accept(ctx context.Context, h holder, r result, hasWaited bool) (*term, error) {
 	token, validity, err := decodeQuorumGrant(r)
 	if err != nil {
@@ -180,7 +186,8 @@ func (a *quorumAcquisition) block(ctx context.Context, to *coordinator, owner st
 	return r
 }
 
-// probe returns when no reply to BLOCK is to be expected. Silence alone is what waiting looks like.
+// probe polls the lock's state while a request waits in BLOCK, and returns an error once that request cannot be
+// expected to get a reply. A timeout could not detect this, because a healthy wait is silent too.
 func (a *quorumAcquisition) probe(ctx context.Context, to *coordinator, owner string) error {
 	isOwn := func(h Holder) bool { return h.Owner == owner }
 	for suspicious := 0; suspicious < suspiciousProbes && sleep(ctx, probeInterval, nil); {
@@ -196,8 +203,8 @@ func (a *quorumAcquisition) probe(ctx context.Context, to *coordinator, owner st
 	return errNoReply
 }
 
-// abandon releases in the background what an owner may have been granted. If that needs no retry, it stores the
-// coordinator in answeredBy.
+// abandon releases, in the background, any grant that the attempt h may have received. If the first release request
+// gets a final reply, the current coordinator is stored in answeredBy.
 func (a *quorumAcquisition) abandon(ctx context.Context, h holder) (answeredBy *atomic.Pointer[coordinator]) {
 	ctx = context.WithoutCancel(ctx)
 	answeredBy = new(atomic.Pointer[coordinator])
@@ -209,14 +216,15 @@ func (a *quorumAcquisition) abandon(ctx context.Context, h holder) (answeredBy *
 		if first.attempts == 1 && !isTransient(last.err) {
 			answeredBy.Store(a.quorum.current.Load())
 		}
-		// The first release may have overtaken the request.
+		// Release once more later, because the first release may have arrived before the acquire request.
 		time.AfterFunc(attemptTimeout, func() { a.retry(ctx, releasing, h.ttl, release) })
 	})
 	return answeredBy
 }
 
-// keepReleasing hands an unanswered attempt to the releaser, unless it was cancelled at a healthy coordinator. A caller
-// can cancel before a probe has noticed a partition, so the coordinator has to prove healthy by answering the release.
+// keepReleasing hands an unanswered attempt to the releaser, which repeats its release for two minutes. That is skipped
+// if the caller cancelled the attempt and its coordinator is healthy. A caller can cancel before a probe notices a
+// partition, so the coordinator counts as healthy only if it answered the first release.
 func (a *quorumAcquisition) keepReleasing(ctx context.Context, h holder, to *coordinator, answeredBy *atomic.Pointer[coordinator]) {
 	isCancelled := ctx.Err() != nil && time.Since(a.deadline) < a.grace()
 	hasFailed := !isCancelled || a.quorum.current.Load() != to

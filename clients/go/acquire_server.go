@@ -11,23 +11,24 @@ import (
 
 var errSlowLink = errors.New("redislock: the lease expired before the reply arrived: raise TTL")
 
-// An acquisition is the state of one call of Acquire, however many requests that takes.
+// An acquisition is the state of one call of Acquire on a server or cluster. The call may send several requests, which
+// share a request id so that the server recognises them as one.
 type acquisition struct {
 	settings
 	*session
 	id        string
-	firstSent time.Time // No later than the id first left the process.
-	graceEnd  time.Time // Zero until the wait is over.
+	firstSent time.Time // A time at or before the first sending of a request with this id.
+	graceEnd  time.Time // When the retries after the waiting time must stop. Zero until the waiting time is over.
 	listener  *listener
 	pauses    backoff
-	keyCheck  *time.Timer // Nil until the request is queued.
+	keyCheck  *time.Timer // Starts the keyChecker. Nil until the server has queued the request.
 
-	joinsQueue bool  // Requests ask for a place.
-	isWaiter   bool  // The subscriber counts this acquisition.
-	isPending  bool  // The server may have a place or a grant for the id.
-	hasFailed  bool  // The last attempt got an error.
-	late       *term // A grant that arrived with its renewal due.
-	cause      error // The last real error since the server last said that the lock is taken.
+	joinsQueue bool  // Whether requests ask to join the server's queue.
+	isWaiter   bool  // Whether this acquisition has called subscriber.addWaiter.
+	isPending  bool  // Whether the server may have a queue entry or a grant for this id.
+	hasFailed  bool  // Whether the last attempt ended with an error.
+	late       *term // A grant whose reply took over a third of the lease to arrive, or nil.
+	cause      error // The last error, other than errNoReply, since the server last answered that the lock is taken.
 }
 
 func newAcquisition(s *session, settings settings) *acquisition {
@@ -57,7 +58,8 @@ func (a *acquisition) run(ctx context.Context) (*term, error) {
 		}
 	}
 
-	// A direct request can outlast a short wait. That time counts towards the grace.
+	// A request sent on this goroutine ignores ctx, and may have run past the end of a short wait. Subtract that
+	// overrun from the grace period.
 	waitEnd, _ := waiting.Deadline()
 	overrun := min(max(time.Since(waitEnd), 0), directTimeout)
 	a.graceEnd = time.Now().Add(a.grace() - overrun)
@@ -75,17 +77,20 @@ func (a *acquisition) run(ctx context.Context) (*term, error) {
 	return nil, cmp.Or(a.lastCause(), errNoReply)
 }
 
-// takeNotice returns the grant in a message, if that makes another request needless.
+// takeNotice returns the grant that a Pub/Sub notification carried. It returns nil if there is no such grant, or if the
+// grant has to be confirmed by another request.
 func (a *acquisition) takeNotice() *term {
 	n := a.listener.notice.Swap(nil)
-	// An unclaimed grant may end before the minimum hold.
+	// A grant from a notification is provisional until its first renewal, and could expire before the minimum hold
+	// ends.
 	if n == nil || a.minHold > 0 {
 		return nil
 	}
 	return announcedTerm(a.holder, a.firstSent, *n, time.Now())
 }
 
-// attempt sends one request. Without an outcome, it returns two nils when the next request is due.
+// attempt sends one LOCK.ACQUIRE and handles the reply. If the acquisition has to continue, attempt waits until the
+// next request is due and returns (nil, nil).
 func (a *acquisition) attempt(ctx context.Context, isLast bool) (*term, error) {
 	began := time.Now()
 	result := a.send(ctx, isLast)
@@ -98,7 +103,8 @@ func (a *acquisition) attempt(ctx context.Context, isLast bool) (*term, error) {
 		a.isPending = a.isPending || !result.sent.IsZero()
 		a.cause = lastFailure(a.cause, err)
 		a.transport.diagnose(a.key)
-		// One broken connection is no outage. The pause gives the diagnosis time.
+		// Warn of an outage only after a timeout or a second failure, since one broken connection is normal. Sleep
+		// first, so that diagnose has time to find the cause.
 		if sleep(ctx, a.pauses.next(), a.listener.wakeUp) && !isLast && (failedBefore || err == errNoReply) {
 			a.transport.outageOf(a.key).report(ctx, began, cmp.Or(a.transport.cause(a.key), err))
 		}
@@ -108,7 +114,9 @@ func (a *acquisition) attempt(ctx context.Context, isLast bool) (*term, error) {
 		a.isPending = true
 		return a.accept(ctx, confirmedTerm(a.holder, reply.token, result.sent, a.ttl).limited(time.Now()), isLast)
 	case isLast:
-		a.isPending = a.isPending && a.wait == 0 // A try's unanswered request may still arrive.
+		// QUEUE 0 has withdrawn the request. Wait(0) does not send that option, so an earlier unanswered request may
+		// still arrive.
+		a.isPending = a.isPending && a.wait == 0
 		if errorCode(result.err) == "QUIET" {
 			a.logQuiet(ctx, result.err)
 		}
@@ -125,7 +133,9 @@ func (a *acquisition) attempt(ctx context.Context, isLast bool) (*term, error) {
 	return nil, nil
 }
 
-// logQuiet tells why a try for a free lock fails: each time for a scheduled job, and otherwise once.
+// logQuiet warns that a free lock was refused because the server is in its quiet time after a failure. The warning is
+// logged once per session, but every time for a lock with HoldAtLeast or FailoverTimeout, which is typical of a
+// scheduled job.
 func (a *acquisition) logQuiet(ctx context.Context, cause error) {
 	if !a.hasLoggedQuiet.Swap(true) || a.minHold > 0 || a.failoverTimeout > 0 {
 		slog.WarnContext(ctx, fmt.Sprintf("redislock: lock %q is free but was not granted: %v", a.key, cause))
@@ -137,7 +147,9 @@ func (a *acquisition) send(ctx context.Context, isLast bool) result {
 	priority := acquiring
 	switch {
 	case isLast:
-		if a.wait > 0 { // A try has no place, and with QUEUE 0 a quiet server would answer like a busy one.
+		// With Wait(0) there is no queue entry to remove. Omit QUEUE 0 then, because it would make a server in its
+		// quiet time reply "busy" instead of QUIET.
+		if a.wait > 0 {
 			queue = leaveQueue
 		}
 		if a.isPending {
@@ -152,7 +164,8 @@ func (a *acquisition) send(ctx context.Context, isLast bool) result {
 		a.firstSent = time.Now()
 	}
 	c := a.acquire(a.id, a.mode, queue)
-	if isLast && time.Until(a.graceEnd) <= directTimeout { // A direct request ignores ctx, and could outlast the grace.
+	// Use the transport's queue near the end of the grace period, because sendDirect ignores ctx and could overrun it.
+	if isLast && time.Until(a.graceEnd) <= directTimeout {
 		return a.transport.send(ctx, priority, c)
 	}
 	switch direct, isAnswered := a.sendDirect(c); {
@@ -181,7 +194,8 @@ func (a *acquisition) awaitTurn(ctx context.Context, kind replyKind) {
 	a.joinsQueue = true
 }
 
-// scheduleKeyCheck schedules one check per acquisition. The check ends with ctx, the context of the wait.
+// scheduleKeyCheck schedules the keyChecker, at most once per acquisition. The check is cancelled when ctx, the context
+// of the wait, ends.
 func (a *acquisition) scheduleKeyCheck(ctx context.Context) {
 	if a.keyCheck == nil && a.wait > keyCheckDelay {
 		a.keyCheck = time.AfterFunc(keyCheckDelay, func() { a.keyChecker.check(ctx, a.key) })
@@ -195,8 +209,9 @@ func (a *acquisition) pollInterval() time.Duration {
 	return a.keep / 3
 }
 
-// accept returns a grant if enough of its lease is left. The same request starts a lease anew, but on a slow link
-// every reply is late, so that is tried once.
+// accept returns the grant if more than two thirds of its lease are left. Otherwise it returns nil, so that the request
+// is repeated, which restarts the lease. On a slow link every reply is late, so the second grant is accepted as long as
+// its lease has not expired.
 func (a *acquisition) accept(ctx context.Context, t *term, isLast bool) (*term, error) {
 	if time.Until(t.end) > a.ttl/3*2 || a.late != nil && t.isRunning() {
 		return t, nil
@@ -213,7 +228,7 @@ func (a *acquisition) accept(ctx context.Context, t *term, isLast bool) (*term, 
 	return nil, nil
 }
 
-// startOver takes a new id, since the grant of the old one is gone.
+// startOver switches to a new request id after the grant for the old id has ended, and pauses before the next request.
 func (a *acquisition) startOver(ctx context.Context) {
 	a.subscriber.forget(a.id)
 	a.id, a.isPending, a.late = randomID(), false, nil
@@ -233,13 +248,14 @@ func (a *acquisition) stopWaiting() {
 
 func (a *acquisition) lastCause() error { return lastFailure(a.transport.cause(a.key), a.cause) }
 
-// giveUp repeats a release after transient errors, until ctx ends.
+// giveUp sends a release command, and retries it after transient errors until ctx ends.
 func (a *acquisition) giveUp(ctx context.Context, c command) result {
 	last, _ := a.retry(ctx, releasing, maxTime, func() command { return c })
 	return last
 }
 
-// withdraw gives up the place or the grant. It retries for as long as the two can last.
+// withdraw leaves the server's queue, and releases the lock if it was granted meanwhile. It retries for keep + ttl,
+// after which the queue entry and the grant would have expired anyway.
 func (a *acquisition) withdraw(ctx context.Context, done func()) {
 	if !a.isPending {
 		done()

@@ -10,28 +10,32 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// An adapter hides the differences between the clients of go-redis.
+// An adapter hides the differences between the client types of go-redis.
 type adapter interface {
-	// limits returns how many connections of a server to borrow, and how many requests of a kind to send on each.
-	// A batch size of 1 rules out pipelines.
+	// limits returns how many connections per server the package may borrow, and the batch size. One pipeline carries
+	// up to batchSize renewals and up to batchSize other requests. A batch size of 1 turns pipelining off.
 	limits() (connections, batchSize int)
-	// serverOf names the server that probably has a key, without I/O.
+	// serverOf returns the name of the server that probably stores the key. It does no I/O.
 	serverOf(key string) string
-	// execute sends commands over one connection. It may outlast ctx, which go-redis ignores while it reads.
+	// execute sends commands over one connection. It may return after ctx has ended, because go-redis ignores the
+	// context while it reads a reply.
 	execute(ctx context.Context, commands []command) []result
-	// mayRedirect reports false for a client that is known to follow no MOVED or ASK.
+	// mayRedirect reports whether the client might follow a cluster's MOVED or ASK redirections.
 	mayRedirect() bool
-	// lookUpPrimary starts to refresh the client's view of its servers.
+	// lookUpPrimary makes the client refresh its view of which servers are primaries, without waiting for the result.
 	lookUpPrimary()
-	// publishers returns a way to subscribe on each server that needs a subscription of its own.
+	// publishers returns one function for each server on which the package has to subscribe to notifications.
 	publishers() []publisher
-	// hasLeft reports whether commands go to another server than the subscription to a channel.
+	// hasLeft reports whether the client now sends commands to a different server than the one on which the package is
+	// subscribed to channel, as happens after a failover.
 	hasLeft(ctx context.Context, channel string) bool
-	// unconnected returns the options for the server of a key if the client has no connection to it, or else nil.
+	// unconnected returns the connection options for the key's server if the client has no open connection to that
+	// server. Otherwise it returns nil.
 	unconnected(key string) *redis.Options
 }
 
-// newAdapter goes by methods, so that it also recognises a client that is embedded in a type of the application.
+// newAdapter picks the adapter by the client's methods rather than its concrete type, so that it also recognises a
+// go-redis client that is embedded in an application's own type.
 func newAdapter(client redis.UniversalClient) adapter {
 	base := &clientAdapter{client: client, hasOwnHooks: hookDetector(client)}
 	switch client := client.(type) {
@@ -54,17 +58,19 @@ type singleClient interface{ Options() *redis.Options }
 // A clientAdapter serves a client with one primary.
 type clientAdapter struct {
 	client   redis.UniversalClient
-	poolSize int // Zero if unknown.
+	poolSize int // The size of the client's connection pool, or zero if it is unknown.
 
-	// A pipeline has other hooks than Do, and one context for all commands. A hook may change keys, for example by a
-	// tenant's prefix, so a pipeline could lock another key.
+	// hasHooks is set once a node of the client is seen to have hooks. A client with hooks gets no pipelines. A hook
+	// may rewrite keys, for example with a tenant's prefix from the context. A pipeline runs different hooks than Do,
+	// with one context for all commands, so it could lock the wrong key.
 	hasHooks    atomic.Bool
-	hasOwnHooks func() bool // Those of the client itself, as opposed to its nodes.
+	hasOwnHooks func() bool // Reports whether the client itself, rather than one of its nodes, may have hooks.
 }
 
 func (a *clientAdapter) mayChangeKeys() bool { return a.hasHooks.Load() || a.hasOwnHooks() }
 
-// noteHooks looks at a node of the client. Hooks can be added at any time, and never removed.
+// noteHooks sets hasHooks if the given node of a cluster or Ring may have hooks. The flag is never cleared, because
+// go-redis can add hooks at any time but cannot remove them.
 func (a *clientAdapter) noteHooks(client redis.UniversalClient) {
 	if !a.hasHooks.Load() && mayHaveHooks(client) {
 		a.hasHooks.Store(true)
@@ -74,7 +80,7 @@ func (a *clientAdapter) noteHooks(client redis.UniversalClient) {
 func (a *clientAdapter) limits() (connections, batchSize int) {
 	poolSize := a.poolSize
 	if poolSize <= 0 {
-		poolSize = 10 * runtime.GOMAXPROCS(0) // The default of go-redis.
+		poolSize = 10 * runtime.GOMAXPROCS(0) // This is the default pool size of go-redis.
 	}
 	half := max(poolSize/2, 1)
 	if a.mayChangeKeys() {
@@ -94,13 +100,14 @@ func (a *clientAdapter) mayRedirect() bool {
 	return true
 }
 
-// go-redis itself follows Sentinel's announcements, and drops a connection after a timeout or READONLY.
+// lookUpPrimary has nothing to do here: go-redis follows Sentinel's announcements by itself, and drops a connection
+// after a timeout or a READONLY error.
 func (*clientAdapter) lookUpPrimary() {}
 
 func (a *clientAdapter) publishers() []publisher { return []publisher{publisherOf(a.client)} }
 
-// When Sentinel announces a new primary, newer versions of go-redis move commands without any error, and leave
-// subscriptions behind.
+// hasLeft asks the current primary whether it has the subscription. When Sentinel announces a new primary, newer
+// versions of go-redis send commands there without reporting an error, but leave subscriptions on the old server.
 func (a *clientAdapter) hasLeft(ctx context.Context, channel string) bool {
 	client, ok := a.client.(singleClient)
 	return ok && followsSentinel(client.Options()) && lacksSubscriber(ctx, a.client, channel)
@@ -128,7 +135,8 @@ func (a *clientAdapter) executePipeline(ctx context.Context, commands []command)
 	}
 	_, err := pipeline.Exec(ctx)
 	for i, reply := range replies {
-		// Versions of go-redis differ in which commands of a pipeline get its error: trust a value first.
+		// Versions of go-redis differ in which commands of a failed pipeline get the error. So if a command has a
+		// value, use that value and ignore any error.
 		switch {
 		case reply.Val() != nil:
 			results[i].value = reply.Val()
@@ -143,7 +151,7 @@ func (a *clientAdapter) executePipeline(ctx context.Context, commands []command)
 	return results
 }
 
-// arguments copies a command, because hooks change arguments in place and a retry needs the original.
+// arguments returns a copy of a command, because hooks may change arguments in place and a retry needs the original.
 func arguments(c command) []any { return append([]any(nil), c...) }
 
 func (a *clientAdapter) unconnected(string) *redis.Options { return optionsIfUnconnected(a.client) }
@@ -155,8 +163,9 @@ func optionsIfUnconnected(client redis.UniversalClient) *redis.Options {
 	return nil
 }
 
-// tryToConnect reports why a connection fails, or nil. Before that it reports a handshake that hangs, since callers may
-// not wait for its timeout.
+// tryToConnect opens a test connection, and calls report with the error, or with nil on success. A timeout is not
+// reported. If connecting with TLS is slow, report is called early with that finding, because callers may give up
+// before the dial times out.
 func tryToConnect(options *redis.Options, report func(error)) {
 	if options.TLSConfig != nil {
 		defer time.AfterFunc(slowHandshake, func() { report(unfinishedHandshake(options.Addr)) }).Stop()
@@ -172,7 +181,7 @@ func tryToConnect(options *redis.Options, report func(error)) {
 	}
 }
 
-// endedContext keeps a call of go-redis from doing I/O.
+// endedContext is already cancelled. Passing it to go-redis makes a call return without doing any I/O.
 var endedContext = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()

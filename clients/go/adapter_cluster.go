@@ -16,14 +16,14 @@ type clusterClient interface {
 type clusterAdapter struct {
 	*clientAdapter
 	cluster  clusterClient
-	hasSlots atomic.Bool // Until the client has loaded the slots, MasterForKey does I/O.
+	hasSlots atomic.Bool // Whether the client has loaded the slot map. Until then, MasterForKey does I/O.
 }
 
 func (a *clusterAdapter) limits() (connections, batchSize int) {
 	knowsNodes := a.hasSlots.Load()
 	connections, batchSize = a.clientAdapter.limits()
 	if !knowsNodes {
-		batchSize = 1 // They may have hooks.
+		batchSize = 1 // The nodes are not known yet and may have hooks, which rule out pipelines.
 	}
 	return connections, batchSize
 }
@@ -71,8 +71,9 @@ func (a *clusterAdapter) unconnected(key string) *redis.Options {
 
 func (a *clusterAdapter) lookUpPrimary() { a.cluster.ReloadState(context.Background()) }
 
-// A client with ClusterSlots, as go-redis makes under Sentinel to read from replicas, may have no real cluster behind
-// it. Then no replica gets the module's messages, and go-redis would subscribe on one.
+// publishers subscribes on the primary if the client has the option ClusterSlots. go-redis sets that option under
+// Sentinel to read from replicas, so there may be no real cluster. go-redis could then subscribe on a replica, which
+// would not receive the module's messages.
 func (a *clusterAdapter) publishers() []publisher {
 	if a.cluster.Options().ClusterSlots == nil {
 		return a.clientAdapter.publishers()

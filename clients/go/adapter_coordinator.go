@@ -10,13 +10,14 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A dialer opens a connection of the package's own to a coordinator. A pool of go-redis would not do: it sends
-// LOCK.QACQUIRE again after an error, and cannot close the connection of a cancelled BLOCK.
+// A dialer opens a dedicated connection to a coordinator. A go-redis pool is unsuitable: it would resend LOCK.QACQUIRE
+// after an error, and it cannot close the connection of a cancelled BLOCK request.
 type dialer func(ctx context.Context) (connection, error)
 
-// A connection never reconnects, and sends nothing again.
+// A connection is one socket to a coordinator. It never reconnects, and never resends a command.
 type connection interface {
-	// execute closes the connection when ctx ends, which ends the command on the coordinator, and returns errNoReply.
+	// execute sends a command and waits for the reply. If ctx ends first, execute closes the connection, which aborts
+	// the command on the coordinator, and returns errNoReply.
 	execute(ctx context.Context, c command) result
 	close()
 }
@@ -34,7 +35,8 @@ func newDialer(options redis.Options) dialer {
 	if options.Dialer == nil {
 		options.Dialer = redis.NewDialer(&redis.Options{DialTimeout: attemptTimeout, TLSConfig: options.TLSConfig})
 	}
-	options.Protocol = 2 // Without push messages, go-redis never moves a connection.
+	// Use RESP2, because RESP3's push messages can make go-redis move the connection to another server.
+	options.Protocol = 2
 	options.PoolSize, options.MinIdleConns, options.MaxRetries = 1, 0, -1
 	options.ReadTimeout, options.WriteTimeout = -1, -1
 	options.ConnMaxIdleTime, options.ConnMaxLifetime = -1, 0
@@ -49,7 +51,8 @@ func newDialer(options redis.Options) dialer {
 	}
 }
 
-// dial returns when ctx ends, which older versions of go-redis ignore with TLS.
+// dial connects on another goroutine so that it can return as soon as ctx ends. Older versions of go-redis ignore the
+// context when they connect with TLS.
 func dial(ctx context.Context, options redis.Options) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
@@ -71,7 +74,8 @@ func dial(ctx context.Context, options redis.Options) (net.Conn, error) {
 	case socket := <-connected:
 		return socket, nil
 	case err := <-failed:
-		// This deadline is the attempt's, and must not pass for the caller's.
+		// Do not return the context error of the dial's own timeout. The application would mistake it for the deadline
+		// of its own context.
 		if ctx.Err() == nil && !errors.Is(err, context.DeadlineExceeded) {
 			return nil, err
 		}
@@ -83,7 +87,7 @@ func dial(ctx context.Context, options redis.Options) (net.Conn, error) {
 	return nil, errNoReply
 }
 
-// A clientConnection is a client that has one socket for life.
+// A clientConnection is a go-redis client that uses the same single socket for its whole life.
 type clientConnection struct {
 	client *redis.Client
 	socket net.Conn

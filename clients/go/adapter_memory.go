@@ -6,13 +6,14 @@ import (
 	"syscall"
 )
 
-// A memoryServer is the MemoryServer of package redislocktest.
+// memoryServer has the methods by which this package recognises a redislocktest.MemoryServer.
 type memoryServer interface {
 	OnLockMessage(channel string, deliver func(message string))
 	OnLockRevoked(token int64, tell func())
 }
 
-// A memoryAdapter needs no subscription, since its server calls back. So no goroutine outlives a test.
+// A memoryAdapter serves a MemoryServer, which delivers notifications through a callback. The adapter therefore needs
+// no subscription, whose goroutine would outlive the application's test.
 type memoryAdapter struct {
 	*clientAdapter
 	server memoryServer
@@ -23,7 +24,8 @@ func (*memoryAdapter) publishers() []publisher { return nil }
 func (a *memoryAdapter) execute(ctx context.Context, commands []command) []result {
 	results := a.clientAdapter.execute(ctx, commands)
 	for i := range results {
-		// go-redis may have written a command before it met this error. Here there is nothing to withdraw.
+		// With a real server, go-redis may have sent the command before a retry was refused. A MemoryServer that
+		// refuses a command has never seen it, so nothing has to be withdrawn.
 		results[i].wasRefused = errors.Is(results[i].err, syscall.ECONNREFUSED)
 	}
 	return results

@@ -19,15 +19,16 @@ type ringClient interface {
 	ForEachShard(ctx context.Context, fn func(context.Context, *redis.Client) error) error
 }
 
-// A ringAdapter grants nothing while a shard is down. A Ring sends the keys of that shard to the others then, where
-// their locks look free.
+// A ringAdapter serves a redis.Ring, and refuses all acquisitions while a shard is down. The Ring then routes that
+// shard's keys to the other shards, where a held lock would look free.
 type ringAdapter struct {
 	*clientAdapter
 	ring ringClient
 	hash redis.ConsistentHash
 
 	mu sync.Mutex
-	// A Ring lists only its live shards, so this remembers all, by address. Nil: configured, but never seen.
+	// shards has every known shard by address, because a Ring lists only its live shards. The value is nil for a shard
+	// that is configured but has never been seen alive.
 	shards map[string]*redis.Client
 }
 
@@ -52,7 +53,7 @@ func (a *ringAdapter) limits() (connections, batchSize int) {
 	}
 	connections, batchSize = a.clientAdapter.limits()
 	if len(shards) == 0 {
-		batchSize = 1 // Those to come may have hooks.
+		batchSize = 1 // No shard is known yet. The shards may have hooks, which rule out pipelines.
 	}
 	return connections, batchSize
 }
@@ -82,7 +83,7 @@ func hashTag(key string) string {
 	return key
 }
 
-// Shards do not pass messages on, so each needs a subscription.
+// publishers returns one publisher per shard, because the shards of a Ring do not forward messages to each other.
 func (a *ringAdapter) publishers() (all []publisher) {
 	for _, shard := range a.knownShards() {
 		all = append(all, publisherOf(shard))
@@ -120,7 +121,8 @@ func (a *ringAdapter) execute(ctx context.Context, commands []command) []result 
 		down = errShardDown
 	}
 	for i, reply := range replies {
-		// Only the right shard can confirm a hold. Any other reply may come from the wrong one.
+		// While a shard is down, a command may have gone to the wrong shard. Trust only replies that confirm a held
+		// lock, because no other shard could give those.
 		if down != nil && !allowed[i].isConfirmedBy(reply) {
 			reply = result{err: down}
 		}
@@ -129,7 +131,8 @@ func (a *ringAdapter) execute(ctx context.Context, commands []command) []result 
 	return results
 }
 
-// executeWatching also reports whether the Ring kept its size, since a shard can go and return during a slow attempt.
+// executeWatching executes the commands, and reports whether the number of live shards stayed at size. It polls that
+// number, because a shard can fail and come back during one slow request.
 func (a *ringAdapter) executeWatching(ctx context.Context, commands []command, size int) ([]result, bool) {
 	done := make(chan []result)
 	go func() { done <- a.clientAdapter.execute(ctx, commands) }()
@@ -145,7 +148,8 @@ func (a *ringAdapter) executeWatching(ctx context.Context, commands []command, s
 	return <-done, false
 }
 
-// checkShards returns the number of live shards, and an error unless keys are spread over all shards.
+// checkShards returns the number of live shards. It also returns an error if the Ring is closed, or is not routing keys
+// to all of its shards.
 func (a *ringAdapter) checkShards() (int, error) {
 	live, size := a.liveShards()
 	if size == 0 && isClosed(a.client) {
@@ -157,19 +161,19 @@ func (a *ringAdapter) checkShards() (int, error) {
 		switch {
 		case live[address]:
 		case shard != nil && isClosed(shard):
-			delete(a.shards, address) // SetAddrs has removed it.
+			delete(a.shards, address) // The application has removed this shard with SetAddrs.
 		default:
 			return size, fmt.Errorf("%w: %s", errShardDown, address)
 		}
 	}
-	// A shard is listed as live a moment before it gets its keys back.
+	// The Ring lists a recovered shard as live shortly before it routes keys to that shard again.
 	if a.ring.Len() != size {
 		return size, errShardDown
 	}
 	return size, nil
 }
 
-// liveShards returns the addresses and the number of the live shards, and remembers them.
+// liveShards returns the addresses and the number of the live shards, and records those shards in a.shards.
 func (a *ringAdapter) liveShards() (live map[string]bool, size int) {
 	live = map[string]bool{}
 	a.ring.ForEachShard(context.Background(), func(_ context.Context, shard *redis.Client) error {

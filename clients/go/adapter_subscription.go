@@ -6,17 +6,18 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A publisher opens a subscription on a connection of its own.
+// A publisher subscribes to a channel on one server, over a dedicated connection.
 type publisher func(ctx context.Context, channel string) (subscription, error)
 
 type subscription interface {
-	// receive returns the next event, or os.ErrDeadlineExceeded after the attempt timeout.
+	// receive returns the next event, or os.ErrDeadlineExceeded if none arrives within attemptTimeout.
 	receive(ctx context.Context) (event, error)
 	ping(ctx context.Context) error
 	close()
 }
 
-// An event is what a subscription received. Its zero value is a mere sign of life.
+// An event is a message or a confirmation that a subscription received. The zero value stands for any other reply, such
+// as PONG, which only shows that the connection is alive.
 type event struct {
 	isConfirmation bool
 	message        string

@@ -1,8 +1,8 @@
-// Package redislock is a lock in Redis or Valkey, over the go-redis client of the application. The
-// server needs the module redis-lock.
+// Package redislock provides a distributed lock in Redis or Valkey, over the application's go-redis client. The server
+// needs the module redis-lock.
 //
-// Whoever waits is served in order of arrival. The lease is renewed until the lock is released, and
-// the context of the lock is cancelled if it is lost.
+// Waiting callers get a lock in order of arrival. The package renews a lock's lease until the lock is released, and
+// cancels the lock's context if the lock is lost.
 package redislock
 
 import (
@@ -18,10 +18,10 @@ import (
 // Version is the release of redis-lock that this package belongs to.
 const Version = "0.1.6"
 
-// Locks acquires locks over one client or quorum. It is safe for concurrent use.
+// Locks acquires locks through one Redis client, or on a quorum of servers. It is safe for concurrent use.
 type Locks struct {
 	session    *session
-	sessionUse *sessionUse // Keeps the session shared for as long as these Locks are reachable.
+	sessionUse *sessionUse // sessionUse keeps the session registered for sharing until these Locks are garbage collected.
 	listeners  eventListeners
 
 	mu       sync.Mutex
@@ -29,24 +29,26 @@ type Locks struct {
 	calls    map[*call]struct{}
 }
 
-// A call of Acquire lasts until it has the lock, or has left nothing on the server.
+// A call is an acquisition in progress, which Close can cancel and wait for. Its done channel is closed when the lock
+// is granted, or when the cleanup after a failure has finished.
 type call struct {
 	cancel context.CancelCauseFunc
 	done   chan struct{}
 }
 
-// New returns the locks of a client. They borrow connections from its pool, and open one for notifications while
-// somebody waits.
+// New returns a [Locks] that uses the given client. It borrows connections from the client's pool, and opens one more
+// connection for notifications while a caller waits for a lock.
 func New(client redis.UniversalClient) *Locks {
 	l := &Locks{calls: map[*call]struct{}{}}
 	l.session, l.sessionUse = sharedSession(client)
 	return l
 }
 
-// NewQuorum returns locks over a quorum (Redlock), given the options of each coordinator. Requests go to the first, and
-// move to the next when one fails. It panics if there is none.
+// NewQuorum returns a [Locks] that keeps each lock on a majority of independent servers (Redlock). Each argument
+// describes a coordinator, a server that forwards requests to that quorum. Requests go to the first coordinator, and
+// move to the next one after a failure. NewQuorum panics if it gets no coordinator.
 //
-// The locks open their own connections on demand, and ignore the options for pools, timeouts and retries.
+// The returned Locks opens its own connections on demand, and ignores the options for pools, timeouts and retries.
 func NewQuorum(coordinators ...*redis.Options) *Locks {
 	if len(coordinators) == 0 {
 		panic("redislock: a quorum needs a coordinator")
@@ -58,13 +60,14 @@ func NewQuorum(coordinators ...*redis.Options) *Locks {
 	return &Locks{session: &session{route: route{quorum: newQuorum(dialers)}}, calls: map[*call]struct{}{}}
 }
 
-// Acquire waits for a lock, in order of arrival, and holds it until [Lock.Release].
+// Acquire waits until the lock is granted, and returns the held lock. Callers are served in order of arrival. The lock
+// stays held until [Lock.Release].
 //
-// The end of ctx cancels the wait and, later, the context of the lock. So limit the time to wait with
-// [Wait] and not with a deadline of ctx, unless that is for the work as well.
+// Cancelling ctx ends the wait, and after the grant it cancels [Lock.Context]. To limit only the waiting time, use
+// [Wait] rather than a deadline on ctx.
 //
-// Whatever the server does, Acquire returns within the [FailoverTimeout] after the wait, and within 250 ms after the
-// end of ctx.
+// Even if the server does not answer, Acquire returns at most [FailoverTimeout] after the [Wait] time is over, and at
+// most 250 ms after ctx ends.
 func (l *Locks) Acquire(ctx context.Context, key string, options ...Option) (*Lock, error) {
 	settings, err := newSettings(key, options)
 	if err != nil {
@@ -82,7 +85,9 @@ func (l *Locks) Acquire(ctx context.Context, key string, options ...Option) (*Lo
 	return lock, nil
 }
 
-// acquire goes on in the background after an error, until it closes withdrawn. That is nil if nothing was sent.
+// acquire runs one acquisition. After a failure, the request is withdrawn from the server in the background, and the
+// channel withdrawn is closed when that has finished. The channel is nil on success, and if the acquisition never
+// began.
 func (l *Locks) acquire(ctx context.Context, settings settings) (_ *term, withdrawn <-chan struct{}, _ error) {
 	if ctx.Err() != nil {
 		return nil, nil, ctx.Err()
@@ -109,7 +114,7 @@ func (l *Locks) acquire(ctx context.Context, settings settings) (_ *term, withdr
 	if !l.session.isQuorum() {
 		l.session.transport.diagnose(settings.key)
 	}
-	// The program may end next, and the withdrawal with it.
+	// Wait briefly for the withdrawal, because the program may exit as soon as this call returns.
 	sleep(context.Background(), l.session.cancellationGraceLeft(), c.done)
 	if context.Cause(wanted) == ErrClosed {
 		return nil, c.done, ErrClosed
@@ -117,7 +122,8 @@ func (l *Locks) acquire(ctx context.Context, settings settings) (_ *term, withdr
 	return nil, c.done, withCause(wanted.Err(), a.lastCause())
 }
 
-// TryAcquire is Acquire for callers to whom a busy lock is no error. It asks once, unless it is given [Wait].
+// TryAcquire is like [Locks.Acquire], but if the lock is busy it returns ok == false and a nil error. It does not wait
+// unless it is given the option [Wait].
 func (l *Locks) TryAcquire(ctx context.Context, key string, options ...Option) (lock *Lock, ok bool, err error) {
 	lock, err = l.Acquire(ctx, key, append([]Option{Wait(0)}, options...)...)
 	if errors.Is(err, ErrBusy) {
@@ -126,8 +132,9 @@ func (l *Locks) TryAcquire(ctx context.Context, key string, options ...Option) (
 	return lock, err == nil, err
 }
 
-// Run acquires a lock, calls work with [Lock.Context], and releases the lock however that ends. It returns the errors
-// of all three, so [ErrLost] if the lock was lost meanwhile.
+// Run acquires a lock, calls work with [Lock.Context], and releases the lock even if work fails or panics. It returns
+// the error of the acquisition, or else the joined errors of work and of the release. That includes [ErrLost] if the
+// lock was lost while work ran.
 func (l *Locks) Run(ctx context.Context, key string, work func(context.Context, *Lock) error, options ...Option) (err error) {
 	lock, err := l.Acquire(ctx, key, options...)
 	if err != nil {
@@ -137,8 +144,9 @@ func (l *Locks) Run(ctx context.Context, key string, work func(context.Context, 
 	return work(lock.Context(), lock)
 }
 
-// joinRelease adds the error of a release to that of the work. A loss comes with its cause, unless it is the only error:
-// programs compare that with ==.
+// joinRelease combines err, the error of the work, with failure, the error of the release. If the work failed and the
+// lock was lost, the result also says why it was lost. If only the lock was lost, the result is the plain ErrLost,
+// because programs compare that with ==.
 func joinRelease(err, failure error, lossCause func() error) error {
 	if err != nil && failure == ErrLost && !errors.Is(err, ErrLost) {
 		failure = cmp.Or(lossCause(), failure)
@@ -146,7 +154,7 @@ func joinRelease(err, failure error, lossCause func() error) error {
 	return joinNew(err, failure)
 }
 
-// joinNew adds a failure to err, unless err says so already.
+// joinNew joins failure to err, unless err already wraps failure. Either argument may be nil.
 func joinNew(err, failure error) error {
 	switch {
 	case err == nil:
@@ -157,10 +165,11 @@ func joinNew(err, failure error) error {
 	return errors.Join(err, failure)
 }
 
-// Close fails waiting and later calls of Acquire with [ErrClosed], and gives up their places. It returns an error if
-// the server has not confirmed that within a second. Call it before you close the Redis client.
+// Close makes waiting and future calls of Acquire fail with [ErrClosed], and removes the waiters from the server's
+// queues. It returns an error if the server has not confirmed the removal within a second. Call Close before you close
+// the Redis client.
 //
-// Locks that are held stay held until their release.
+// Close does not release held locks. They are renewed until you release them.
 func (l *Locks) Close() error {
 	var calls []*call
 	l.mu.Lock()

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// An Event tells a listener that an acquisition or a hold of one key has ended. See [Locks.AddListener].
+// An Event tells a listener that an acquisition has ended, or that a lock is no longer held. See [Locks.AddListener].
 type Event struct {
 	Kind    EventKind
 	Outcome Outcome
@@ -22,7 +22,7 @@ type Event struct {
 	_ struct{} // Forces struct literals to name their fields, so that a later release can add fields.
 }
 
-// An EventKind says whether an [Event] is about an acquisition or a hold.
+// An EventKind says whether an [Event] is about acquiring a lock or about holding it.
 type EventKind string
 
 // The kinds of [Event].
@@ -55,10 +55,10 @@ const (
 // its own events. [Locks.Resume] counts as an acquisition, and re-entry causes no event. The returned function removes
 // the listener, but does not wait for deliveries that have begun.
 //
-// A call that acquires, releases or exports runs the listeners before it returns, on its own goroutine and with its own
-// context. A hold can also end between calls, as by a loss. The listeners then run on a background goroutine, with the
-// values of the acquisition's context. Up to 1,024 such events wait for a slow listener, and further ones are dropped
-// with a warning.
+// A call that acquires, releases or exports a lock runs the listeners before it returns, on the caller's goroutine and
+// with the caller's context. A hold can also end outside of any call, for example when the lock is lost. The listeners
+// then run on a background goroutine, with the values of the acquisition's context. Up to 1,024 such events are queued
+// for a slow listener, and further ones are dropped with a warning.
 //
 // A listener must be safe for concurrent use. It may block or acquire locks without delaying any renewal. If it panics,
 // the panic is logged and the other listeners still run.
@@ -86,8 +86,8 @@ func (l *Locks) reportFailure(ctx context.Context, key string, began time.Time, 
 	l.listeners.deliver(ctx, e)
 }
 
-// reportGrant runs the listeners for the acquisition of a lock from newLock. If a listener calls [runtime.Goexit], as
-// t.Fatal does, the caller never gets the lock. So reportGrant releases the lock in that case.
+// reportGrant tells the listeners that the lock was granted. If a listener calls [runtime.Goexit], as t.Fatal does, the
+// caller never gets the lock, so reportGrant releases the lock in that case.
 func (l *Lock) reportGrant(ctx context.Context, began time.Time) {
 	if l.reporter == nil {
 		return

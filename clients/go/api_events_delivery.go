@@ -20,11 +20,13 @@ type eventListener func(context.Context, Event)
 
 // eventListeners delivers events to the application's listeners. Its zero value has no listeners.
 type eventListeners struct {
-	// The slice is replaced and never changed, so a delivery needs no mutex. The pointer is nil without listeners.
+	// current points to the list of listeners, or is nil if there are none. The list is replaced rather than modified,
+	// so reading it needs no mutex.
 	current atomic.Pointer[[]*eventListener]
 
-	mu              sync.Mutex
-	pending         []pendingEvent // Unless the slice is empty, a goroutine is delivering its first event.
+	mu sync.Mutex
+	// pending queues the events for background delivery. While it is not empty, a goroutine is delivering pending[0].
+	pending         []pendingEvent
 	lastDropWarning time.Time
 }
 

@@ -6,23 +6,26 @@ import (
 	"time"
 )
 
-// A holdReporter delivers the one hold event of a lease. If the hold ends during a call on the lock, such as Release,
-// that call delivers the event before it returns. Otherwise the event is delivered in the background.
+// A holdReporter tells the listeners, exactly once, that a lock is no longer held. If the hold ends during a call on
+// the lock, such as Release, that call delivers the event before it returns. Otherwise the event is delivered in the
+// background.
 //
 // A lock that was granted while there were no listeners has a nil reporter, whose methods do nothing.
 type holdReporter struct {
 	listeners *eventListeners
-	ctx       context.Context // Has the values of the acquisition's context, for a delivery in the background.
-	began     time.Time
+	// ctx carries the values of the acquisition's context. Listeners get it when they run in the background.
+	ctx   context.Context
+	began time.Time
 
 	mu         sync.Mutex
-	event      Event // Its Outcome is empty until the hold ends.
-	calls      int   // The number of calls between beginCall and endCall.
+	event      Event // event.Outcome is empty until the hold ends.
+	calls      int   // The number of calls that have run beginCall but not yet endCall.
 	isReported bool
 }
 
-// newHoldReporter returns nil if there are no listeners. The acquisition counts as the first call, so that the hold
-// event cannot overtake the acquisition's event. [Lock.reportGrant] ends that call.
+// newHoldReporter returns nil if there are no listeners. The reporter starts with one call in progress, the
+// acquisition, so that the hold event cannot be delivered before the acquisition's event. [Lock.reportGrant] ends that
+// call.
 func newHoldReporter(listeners *eventListeners, lease *lease) *holdReporter {
 	if listeners.isEmpty() {
 		return nil
@@ -46,7 +49,8 @@ func (r *holdReporter) leaseEnded(end leaseEnd) {
 	}
 }
 
-// record ends the hold, unless it has ended already. It runs no listener, so the caller may hold the lease's mutex.
+// record stores how the hold ended, unless an outcome is stored already, and queues the event if no call is in
+// progress. It runs no listener itself, so the caller may hold the lease's mutex.
 func (r *holdReporter) record(outcome Outcome, err error) {
 	if r == nil {
 		return
@@ -61,7 +65,7 @@ func (r *holdReporter) record(outcome Outcome, err error) {
 	}
 }
 
-// beginCall holds the event back until the matching endCall.
+// beginCall marks the start of a call on the lock. The hold event is not delivered before the matching endCall.
 func (r *holdReporter) beginCall() {
 	if r == nil {
 		return
@@ -85,15 +89,16 @@ func (r *holdReporter) endCall(ctx context.Context) {
 	}
 }
 
-// claimEvent reports whether the caller has to deliver the event, which is true only once. The caller must hold r.mu.
+// claimEvent reports whether the caller must deliver the hold event now. It returns true at most once. The caller must
+// hold r.mu.
 func (r *holdReporter) claimEvent() bool {
 	isDue := r.event.Outcome != "" && r.calls == 0 && !r.isReported
 	r.isReported = r.isReported || isDue
 	return isDue
 }
 
-// deliverHoldEventsAfter runs release, and then the listeners for each of the locks whose hold has ended. So no listener
-// delays the release of a key.
+// deliverHoldEventsAfter calls release, and only then delivers the hold events of the given locks. This order keeps a
+// slow listener for one key from delaying the release of another key.
 func deliverHoldEventsAfter(ctx context.Context, locks []*Lock, release func()) {
 	for i := len(locks) - 1; i >= 0; i-- {
 		if r := locks[i].reporter; r != nil {

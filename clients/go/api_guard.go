@@ -11,19 +11,21 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Guard runs a command only if the server still has this grant, in one step. Otherwise its error is [ErrLost]. The
-// keys follow the name, and the other arguments follow the keys, except that MSET and MSETNX pair each key with one
-// argument. In a cluster or Ring, give the keys the hash tag of the lock.
+// Guard runs a Redis command only if this lock is still held on the server. The check and the command are one atomic
+// step. If the lock is not held, the result's error is [ErrLost]. The command is sent as name, keys and then args,
+// except that MSET and MSETNX pair each key with one argument. In a cluster or Ring, give the keys the hash tag of the
+// lock.
 //
-// After a timeout or a broken connection the command may have run. It is not sent again, except by a client that may be
-// a cluster's, which retries it like any other command.
+// After a timeout or a broken connection the command may have run, so Guard does not send it again. The exception is a
+// cluster client, or a wrapper that may hide one: go-redis then retries it like any other command.
 func (l *Lock) Guard(ctx context.Context, name string, keys []string, args ...any) *redis.Cmd {
 	c, err := l.guardCommand(name, keys, args)
 	if err = cmp.Or(err, ctx.Err()); err != nil {
 		return redis.NewCmdResult(nil, err)
 	}
 
-	// Not through the transport: in its pipelines, a slow command or a bad argument would hit renewals.
+	// Bypass the transport, which pipelines requests together with renewals. A slow command or a bad argument could
+	// delay those renewals or make them fail.
 	attempt, cancel := context.WithTimeout(l.lease.ctx, attemptTimeout)
 	defer cancel()
 	done := make(chan result, 1)
@@ -56,10 +58,12 @@ func (l *Lock) guardCommand(name string, keys []string, args []any) (command, er
 	}
 	adapter, lockKey := l.lease.session.transport.adapter, l.lease.term.key
 	_, isRing := adapter.(*ringAdapter)
-	// A redirection writes the command again too, so only clients that follow none can be held to one write.
+	// onlyOnce stops go-redis from resending the command. It must be off for a client that may follow a cluster's
+	// redirections, because following one also resends the command.
 	c := command{"LOCK.GUARD", lockKey, &countedToken{value: l.Token(), onlyOnce: !adapter.mayRedirect()}, name}
 	for i, key := range keys {
-		// The lock's shard would accept the key, and the Ring would look for it on another.
+		// The command runs on the lock's shard. A key with another hash tag would be written there, while the Ring may
+		// look for it on a different shard.
 		if isRing && hashTag(key) != hashTag(lockKey) {
 			return nil, fmt.Errorf("redislock: in a Ring, key %q needs the hash tag of lock %q", key, lockKey)
 		}
@@ -69,7 +73,7 @@ func (l *Lock) guardCommand(name string, keys []string, args []any) (command, er
 		}
 	}
 	for _, arg := range args {
-		// go-redis would send nanoseconds, which makes "EX", time.Second last 31 years.
+		// go-redis sends a Duration as nanoseconds, so the arguments "EX", time.Second would mean 31 years.
 		if duration, ok := arg.(time.Duration); ok {
 			return nil, fmt.Errorf("redislock: Guard needs a number in the command's unit, not the Duration %v", duration)
 		}

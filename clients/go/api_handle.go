@@ -9,12 +9,14 @@ import (
 	"time"
 )
 
-// The format that all packages share: where, lease, key, owner, token, ttl, minimum hold and cap.
+// handleFormat matches a handle, whose format is the same in all client packages. The fields are: server or quorum,
+// renewed or fixed, key, owner, token, TTL, remaining minimum hold, and term.cap.
 var handleFormat = regexp.MustCompile(`^lock1\.([sq])\.([rf])\.([0-9a-f]*)\.([0-9a-f]+)\.(\d+)\.(\d+)\.(\d+)\.(\d+)$`)
 
 var errMalformedHandle = errors.New("redislock: the handle is malformed")
 
-// Export turns the lock into a handle for [Locks.Resume], in any process. Nothing renews the lease until then.
+// Export turns the lock into a string, the handle, which any process can pass to [Locks.Resume] to take the lock over.
+// The lease is not renewed between the two calls.
 //
 // This Lock then counts as released: its context ends, and Release does nothing. A lock that is re-entered or has
 // [HoldAtMost] cannot be exported.
@@ -34,10 +36,10 @@ func (l *Lock) Export(ctx context.Context) (string, error) {
 	return formatHandle(t, l.lease.session.isQuorum()), nil
 }
 
-// Resume takes over a lock from [Lock.Export], and starts its lease anew. It returns [ErrLost] if the lock has expired
-// or was released. As with Acquire, the context of the lock ends with ctx.
+// Resume takes over a lock from a handle that [Lock.Export] returned, and restarts its lease. It returns [ErrLost] if
+// the lock has expired or was released. As with Acquire, the lock's context ends when ctx ends.
 //
-// Resume a handle once: the server cannot tell two processes with the same handle apart.
+// Resume each handle only once. Two processes that resume the same handle both believe that they hold the lock.
 func (l *Locks) Resume(ctx context.Context, handle string) (*Lock, error) {
 	l.mu.Lock()
 	isClosed := l.isClosed

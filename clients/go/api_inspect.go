@@ -8,15 +8,16 @@ func (l *Locks) Inspect(ctx context.Context, key string) (Info, error) {
 	return decodeInfo(key, last)
 }
 
-// ForceRelease ends a grant that [Locks.Inspect] showed, and reports whether the server confirmed that. The token keeps
-// it from ending a later grant.
+// ForceRelease takes the lock from a holder that [Locks.Inspect] returned, and reports whether the server confirmed the
+// release. The request includes the holder's token, so it cannot affect a later holder.
 //
-// The holder goes on working until its next renewal, or to the end of a fixed lease.
+// The evicted holder notices the loss only at its next renewal, guarded write or release, or when its fixed lease ends.
 func (l *Locks) ForceRelease(ctx context.Context, h Holder) (bool, error) {
 	for released := range max(h.holds, 1) {
 		release := holder{key: h.Key, owner: h.Owner}.release(h.Token)
 		if !l.session.isQuorum() {
-			// Otherwise the server takes this and the holder's own release for copies.
+			// The server remembers releases to recognise retries. Without an id of its own, this request and the
+			// holder's own release would count as the same one.
 			release = append(release, "REQID", randomID())
 		}
 		last, _ := l.session.retry(ctx, releasing, callTimeout, func() command { return release })

@@ -9,20 +9,24 @@ import (
 	"time"
 )
 
-// A Lock is held until [Lock.Release], unless it is lost. It belongs to no goroutine, and is safe for concurrent use.
+// A Lock is an acquired lock. It stays held until [Lock.Release] is called or the lock is lost. Any goroutine may use
+// or release it, also concurrently.
 type Lock struct {
-	locks   *Locks // Keeps the session shared.
+	locks   *Locks // locks keeps the Locks reachable, so that their session stays registered while this lock is in use.
 	lease   *lease
 	work    context.Context
 	endWork context.CancelCauseFunc
-	leave   func() (isLast bool, err error) // Ends this hold once.
-	hasLeft atomic.Bool                     // This hold has ended, and others went on.
+	// leave calls lease.leave the first time, and returns the same results on later calls.
+	leave func() (isLast bool, err error)
+	// hasLeft is set when this Lock was released without ending the lease, as an inner hold is after Reenter.
+	hasLeft atomic.Bool
 
-	failoverTimeout time.Duration // Zero if it is not set.
-	reporter        *holdReporter // Shared by all holds of the lease. Nil if there were no listeners at the grant.
+	failoverTimeout time.Duration // The option FailoverTimeout, or zero if it is not set.
+	// reporter is shared with each Lock that Reenter returns. It is nil if there were no listeners at the grant.
+	reporter *holdReporter
 }
 
-// newLock starts the lease of a grant. The caller must call [Lock.reportGrant] next.
+// newLock returns the Lock for a grant, and starts to maintain its lease. The caller must call [Lock.reportGrant] next.
 func newLock(ctx context.Context, locks *Locks, t term) *Lock {
 	l := newHold(locks, newLease(ctx, locks.session, t))
 	l.reporter = newHoldReporter(&locks.listeners, l.lease)
@@ -36,22 +40,25 @@ func newHold(locks *Locks, lease *lease) *Lock {
 	return l
 }
 
-// Token returns the fencing token: it is higher than that of every holder before.
+// Token returns the fencing token, a number that is higher than the token of every earlier holder of this lock.
 func (l *Lock) Token() int64 { return l.lease.term.token }
 
-// Held reports whether the lock is neither released nor lost. It reads the clock, and sends nothing.
+// Held reports whether the lock is neither released nor lost. It checks the lease against the local clock, and sends no
+// request.
 func (l *Lock) Held() bool { return !l.hasLeft.Load() && l.lease.state() == nil }
 
-// Context returns the context for the work under the lock. It is cancelled when the lock is lost, with
-// [ErrLost] as its cause, when the lock is released, and with the context that Acquire got.
+// Context returns the context for the work that the lock protects. It is cancelled when the lock is released, when the
+// context passed to Acquire ends, or when the lock is lost. After a loss, its cause is [ErrLost].
 func (l *Lock) Context() context.Context { return l.work }
 
-// LossCause returns an error that wraps [ErrLost] and says why the lock was lost, or nil if it was not. It reads the
-// clock, sends nothing, and still answers after the release. The other methods return [ErrLost] itself, which programs
-// compare with ==.
+// LossCause returns an error that wraps [ErrLost] and says why the lock was lost, or nil if it was not lost. It sends
+// no request, and also works after the release. The other methods return the plain [ErrLost] without a reason, so that
+// programs can compare it with ==.
 func (l *Lock) LossCause() error { return l.lease.lossCause() }
 
-// Reenter returns another hold of this lock, or [ErrLost]. It sends nothing. The lock is released with its last hold.
+// Reenter acquires this lock again without a request to the server, and returns a second Lock that needs its own
+// Release. The lock is freed on the server when both are released. Reenter returns [ErrLost] if the lock is no longer
+// held.
 func (l *Lock) Reenter() (*Lock, error) {
 	if l.hasLeft.Load() || !l.lease.enter() {
 		return nil, ErrLost
@@ -61,10 +68,10 @@ func (l *Lock) Reenter() (*Lock, error) {
 	return inner, nil
 }
 
-// Extend makes the lease end ttl from now, which may be sooner than before, but neither within [HoldAtLeast] nor
-// beyond [HoldAtMost]. A renewed lock goes on with this TTL.
+// Extend makes the lease end ttl from now, even if that shortens it. The new end is adjusted to respect [HoldAtLeast]
+// and [HoldAtMost]. If the lock is renewed automatically, later renewals use the new TTL.
 //
-// Extend retries until the lease ends, and then returns [ErrLost].
+// If the server cannot be reached, Extend retries until the lease expires, and then returns [ErrLost].
 func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
 	if ttl < time.Millisecond {
 		return fmt.Errorf("redislock: TTL must be at least 1ms, not %v (a bare number is nanoseconds)", ttl)
@@ -75,12 +82,12 @@ func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
 	return l.lease.renewFor(ctx, renewal{extension: ttl.Truncate(time.Millisecond)})
 }
 
-// Release ends this hold, and with the last one gives the lock back. It returns nil if the lock was held until then,
-// and [ErrLost] if not. A second call counts as the same release.
+// Release releases the lock. After [Lock.Reenter], only the last Release frees the lock on the server. Release returns
+// nil if the lock was held until then, and [ErrLost] if it was not. Calling it twice on one Lock releases only once.
 //
-// Call it in any case, and with any context: the lock is released even if ctx is done already. If the server
-// cannot be reached, Release tries again until the lease, ctx or a [FailoverTimeout] ends, and in the background
-// after that.
+// Always call Release, even after a loss. It works even if ctx is already done. If the server cannot be reached,
+// Release retries until the lease expires, ctx ends or a [FailoverTimeout] passes, and then keeps retrying in the
+// background.
 func (l *Lock) Release(ctx context.Context) error {
 	l.reporter.beginCall()
 	defer l.reporter.endCall(ctx)
@@ -88,7 +95,7 @@ func (l *Lock) Release(ctx context.Context) error {
 }
 
 func (l *Lock) release(ctx context.Context) error {
-	defer l.endWork(errReleased) // A later loss is of no concern to the work.
+	defer l.endWork(errReleased) // Cancel the work's context as released, so that a later loss is not reported to the work.
 	began, wasHeld, wasCancelled := time.Now(), l.Held(), ctx.Err() != nil
 	isLast, err := l.leave()
 	switch spent := time.Since(began); {
@@ -114,18 +121,20 @@ func (l *Lock) release(ctx context.Context) error {
 	case errReleased:
 		return nil
 	case ErrLost:
-		l.lease.logLoss() // The program may end next.
+		l.lease.logLoss() // Log now, because the program may exit before the background goroutine logs the loss.
 	}
 	return outcome
 }
 
-// A workContext reads the clock whenever it is asked. After a pause of the process, the work may run before any timer.
+// A workContext checks whether the lease has expired each time Err, Done or Value is called. A timer alone is not
+// enough: after a pause of the process, the application's code may run before the timer fires.
 type workContext struct {
 	context.Context
 	lease interface{ state() error }
 }
 
-// No context has a value for readClocks, so looking for one reaches the contexts of all outer locks.
+// readClocks is a context key for which no value is ever stored. Looking it up therefore visits every parent context,
+// which makes the workContext of each enclosing lock check its lease.
 type readClocks struct{}
 
 func (c workContext) Err() error {
@@ -138,7 +147,7 @@ func (c workContext) Done() <-chan struct{} {
 	return c.Context.Done()
 }
 
-// Value is how [context.Cause] asks.
+// Value checks the leases too, because [context.Cause] finds the cause by calling Value.
 func (c workContext) Value(key any) any {
 	c.lease.state()
 	if key != (readClocks{}) {
@@ -147,5 +156,5 @@ func (c workContext) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// String keeps fmt from reading the lease without its mutex.
+// String keeps fmt from printing the struct's fields, which would read the lease without holding its mutex.
 func (c workContext) String() string { return fmt.Sprint(c.Context) }

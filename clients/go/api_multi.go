@@ -10,28 +10,30 @@ import (
 	"time"
 )
 
-// A MultiLock holds several keys as one lock, until [MultiLock.Release]. It is lost as soon as one of them is, but the
-// others stay taken until the release. It is safe for concurrent use.
+// A MultiLock holds several keys as one lock, until [MultiLock.Release]. If one key is lost, the whole MultiLock counts
+// as lost, but the other keys stay locked until the release. It is safe for concurrent use.
 type MultiLock struct {
 	work    context.Context
 	endWork context.CancelCauseFunc
 
 	mu      sync.Mutex
-	locks   []*Lock // Only grows, and only while the keys are acquired.
-	leaving int     // So many of them are being given back by a call that fails.
+	locks   []*Lock // One lock per key. Locks are appended during the acquisition, and never removed.
+	leaving int     // startRelease has begun to release locks[:leaving], because the acquisition has failed.
 }
 
-// AcquireAll is [Locks.Acquire] for several keys: it holds all of them, or fails and holds none. Duplicates count once.
+// AcquireAll is like [Locks.Acquire] for several keys: it either acquires all of them, or fails and holds none. A key
+// that is listed twice counts once.
 //
-// It acquires the keys in the order of their bytes, so calls cannot deadlock each other, and holds the earlier ones
-// while it waits for the later ones. [Wait] is for all of them together. When that is over, each remaining key is asked
-// for once. [Shared], [Limit], [Fixed], [HoldAtLeast] and [HoldAtMost] fail with [errors.ErrUnsupported].
+// The keys are acquired one by one in sorted order, so two such calls cannot deadlock each other. Earlier keys stay
+// held while the call waits for later ones. [Wait] limits the total waiting time, after which each remaining key is
+// tried once. The options [Shared], [Limit], [Fixed], [HoldAtLeast] and [HoldAtMost] fail with [errors.ErrUnsupported].
 func (l *Locks) AcquireAll(ctx context.Context, keys []string, options ...Option) (*MultiLock, error) {
 	keys = slices.Clone(keys)
 	slices.Sort(keys)
 	keys = slices.Compact(keys)
 	for began := time.Now(); ; {
-		// With a new default owner, what is left of an earlier round cannot look like a deadlock.
+		// Build the settings anew for each round, to get a new default owner. With the same owner, a key still held
+		// from the previous round would make the server report a deadlock.
 		settings, err := newMultiSettings(keys, options)
 		if err != nil {
 			return nil, err
@@ -44,7 +46,7 @@ func (l *Locks) AcquireAll(ctx context.Context, keys []string, options ...Option
 	}
 }
 
-// TryAcquireAll is [Locks.TryAcquire] for several keys.
+// TryAcquireAll is like [Locks.TryAcquire] for several keys.
 func (l *Locks) TryAcquireAll(ctx context.Context, keys []string, options ...Option) (lock *MultiLock, ok bool, err error) {
 	lock, err = l.AcquireAll(ctx, keys, append([]Option{Wait(0)}, options...)...)
 	if errors.Is(err, ErrBusy) {
@@ -53,7 +55,7 @@ func (l *Locks) TryAcquireAll(ctx context.Context, keys []string, options ...Opt
 	return lock, err == nil, err
 }
 
-// RunAll is [Locks.Run] for several keys.
+// RunAll is like [Locks.Run] for several keys.
 func (l *Locks) RunAll(ctx context.Context, keys []string, work func(context.Context, *MultiLock) error, options ...Option) (err error) {
 	lock, err := l.AcquireAll(ctx, keys, options...)
 	if err != nil {
@@ -72,13 +74,13 @@ func (m *MultiLock) Tokens() map[string]int64 {
 	return tokens
 }
 
-// Held reports whether no key is released or lost. It reads the clock, and sends nothing.
+// Held reports whether all keys are still held. It checks the leases against the local clock, and sends no request.
 func (m *MultiLock) Held() bool { return m.state() == nil }
 
-// Context is [Lock.Context] for all keys: the loss of any cancels it.
+// Context is like [Lock.Context]. The returned context is cancelled as soon as any key is lost.
 func (m *MultiLock) Context() context.Context { return workContext{m.work, m} }
 
-// LossCause is [Lock.LossCause] for the first key that is lost.
+// LossCause returns the [Lock.LossCause] of the first lost key in sorted order, or nil if no key was lost.
 func (m *MultiLock) LossCause() (cause error) {
 	for _, lock := range m.taken() {
 		cause = cmp.Or(cause, lock.LossCause())
@@ -86,7 +88,7 @@ func (m *MultiLock) LossCause() (cause error) {
 	return cause
 }
 
-// Release is [Lock.Release] for all keys, side by side. It returns [ErrLost] if any was lost.
+// Release releases all keys concurrently, as [Lock.Release] does for one. It returns [ErrLost] if any key was lost.
 func (m *MultiLock) Release(ctx context.Context) (err error) {
 	deliverHoldEventsAfter(ctx, m.taken(), func() { err = m.release(ctx) })
 	return err
@@ -115,7 +117,8 @@ func (m *MultiLock) taken() []*Lock {
 	return m.locks
 }
 
-// state reads the clock for every key, and returns nil while all are held.
+// state checks every key's lease against the clock. It returns nil while all keys are held, and otherwise the outcome
+// of the first lease that has ended.
 func (m *MultiLock) state() (outcome error) {
 	for _, lock := range m.taken() {
 		outcome = cmp.Or(outcome, lock.lease.state())

@@ -8,13 +8,14 @@ import (
 
 var errLostMeanwhile = fmt.Errorf("%w before all keys were acquired", ErrLost)
 
-// acquireRound acquires the keys in the given order. It gives all of them back if one fails or is lost.
+// acquireRound makes one attempt to acquire all keys, in the given order. If one key cannot be acquired, or an earlier
+// key is lost meanwhile, it releases the keys that it has.
 func (l *Locks) acquireRound(ctx context.Context, keys []string, s settings, deadline time.Time) (*MultiLock, error) {
 	m := &MultiLock{}
 	m.work, m.endWork = context.WithCancelCause(ctx)
 	wanted, cancel := context.WithCancelCause(m.work)
 	defer cancel(nil)
-	// Unlike wanted, this outlasts a loss.
+	// open ends only with ctx or on Close. wanted also ends when an acquired key is lost.
 	open, shut := context.WithCancel(ctx)
 	defer shut()
 	c := &call{func(cause error) { cancel(cause); shut() }, make(chan struct{})}
@@ -25,7 +26,8 @@ func (l *Locks) acquireRound(ctx context.Context, keys []string, s settings, dea
 	}
 	defer l.end(c)
 
-	// The keys are released while the place for the next one is given up, so that one grace covers both.
+	// On cancellation, start to release the acquired keys at once, while the pending request is still being withdrawn.
+	// Both then fit into one cancellation grace period.
 	cancelledAt := make(chan time.Time, 1)
 	keep := context.AfterFunc(wanted, func() {
 		cancelledAt <- time.Now()
@@ -33,13 +35,13 @@ func (l *Locks) acquireRound(ctx context.Context, keys []string, s settings, dea
 	})
 	withdrawn, err := l.acquireEach(wanted, m, keys, s, deadline)
 	isCancelled := !keep()
-	isHeld := m.Held() // Read last, so that it shows a loss that has cancelled the round.
+	isHeld := m.Held() // Check this after keep(), so that it sees any loss that cancelled wanted.
 	if err == nil && isHeld && !isCancelled {
 		return m, nil
 	}
 
 	patience := grace
-	if err != ErrBusy { // A silent server has had its time.
+	if err != ErrBusy { // The server may be unresponsive, so do not wait beyond the deadline plus the grace period.
 		patience = min(grace, time.Until(deadline)+s.grace())
 	}
 	switch {
@@ -51,11 +53,12 @@ func (l *Locks) acquireRound(ctx context.Context, keys []string, s settings, dea
 	case context.Cause(wanted) == ErrClosed:
 		err = ErrClosed
 	case !isHeld:
-		// The next round would wait for these keys anyway, and with the same Owner that would be a deadlock.
+		// A key was lost. Wait for the other keys' release before the next round: it needs them anyway, and with the
+		// same Owner the server would report a deadlock.
 		err = errLostMeanwhile
 		end := time.Now().Add(max(time.Until(deadline), patience))
 		m.awaitRelease(open, time.Until(end))
-		if withdrawn != nil { // The key that it waited for may have been granted too.
+		if withdrawn != nil { // Wait for the withdrawal too, because the pending key may have been granted.
 			sleep(open, time.Until(end), withdrawn)
 		}
 		patience = 0
@@ -97,7 +100,8 @@ func (m *MultiLock) startRelease() {
 	}
 }
 
-// awaitRelease releases the keys, and leaves that to the background when ctx or the patience ends.
+// awaitRelease starts to release the keys, and waits until that has finished, ctx ends or patience has passed.
+// Unfinished releases continue in the background.
 func (m *MultiLock) awaitRelease(ctx context.Context, patience time.Duration) {
 	m.startRelease()
 	end := time.Now().Add(patience)

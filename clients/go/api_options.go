@@ -47,8 +47,8 @@ func newSettings(key string, options []Option) (settings, error) {
 	return s, nil
 }
 
-// addPermits checks the number of permits, and puts it after the limit in the request. A request for one permit leaves
-// the option out, so that it also works with modules before 0.1.7.
+// addPermits validates the number of permits, and inserts PERMITS after LIMIT in the request's arguments. A request for
+// one permit omits the option, so that it also works with modules before 0.1.7.
 func (s *settings) addPermits() error {
 	limitAt := slices.Index(s.mode, "LIMIT")
 	switch {
@@ -68,8 +68,9 @@ func (s *settings) addPermits() error {
 // An Option changes how Acquire asks for a lock.
 type Option func(*settings)
 
-// TTL sets the lease. It is renewed until the release, so others wait for this long only after a crash. The default is
-// 30 seconds or, unless it is [Fixed], the longest lease that the server allows if that is less.
+// TTL sets the length of the lease. The lease is renewed until the release, so the TTL is the longest time for which a
+// crashed holder blocks others. The default is 30 seconds. Unless the lock is [Fixed], that default is lowered to the
+// longest lease that the server allows.
 func TTL(ttl time.Duration) Option {
 	return func(s *settings) { s.ttl, s.followsLimit = ttl, false }
 }
@@ -85,43 +86,47 @@ func HoldAtLeast(hold time.Duration) Option {
 	return func(s *settings) { s.minHold = hold }
 }
 
-// HoldAtMost ends the lock this long after the grant, even if the work or the process hangs. It is renewed until then,
-// and then lost. Neither an extension nor a re-entry moves the limit. Such a lock cannot be [Fixed] or exported.
+// HoldAtMost ends the lock this long after the grant, even if the work or the process hangs. The lock is renewed until
+// that time, and then counts as lost. Neither [Lock.Extend] nor [Lock.Reenter] moves the limit. Such a lock cannot be
+// [Fixed] or exported.
 func HoldAtMost(hold time.Duration) Option {
-	// Zero must be refused, and not pass for no limit.
+	// A maxHold of zero means "no limit". Store at least a nanosecond, so that newSettings rejects HoldAtMost(0).
 	return func(s *settings) { s.maxHold = min(max(hold, time.Nanosecond), maxTime) }
 }
 
-// Wait limits how long to wait for the lock, which is for ever by default. Wait(0) asks once.
+// Wait limits how long Acquire waits for the lock. By default it waits for ever. With Wait(0), Acquire fails at once if
+// the lock is busy.
 func Wait(wait time.Duration) Option {
 	return func(s *settings) { s.wait = wait }
 }
 
-// FailoverTimeout sets for how long after the wait the last request is repeated while it fails, as during a failover or
-// a stall of the server. The default and minimum is one second. If it is set, [Lock.Release] also waits for that long at
-// most, and then goes on in the background.
+// FailoverTimeout sets how long Acquire keeps retrying after the [Wait] time is over if the server does not answer, as
+// during a failover or a stall. The default and minimum is one second. If this option is set, [Lock.Release] also
+// blocks for at most this long, and then continues in the background.
 func FailoverTimeout(timeout time.Duration) Option {
 	return func(s *settings) { s.failoverTimeout = min(max(timeout, grace), maxTime/2) }
 }
 
-// Keep sets for how long the server keeps the place in the queue of a process that is silent, 10
-// seconds by default.
+// Keep sets how long the server keeps a waiter's place in the queue after the waiter's last request. The package
+// refreshes the place while the process is alive. The default is 10 seconds.
 func Keep(keep time.Duration) Option {
 	return func(s *settings) { s.keep = keep }
 }
 
-// Owner names who holds the lock, for operators to read. The default is the host, the process id and a random
-// number, new for each call. The server detects deadlocks among goroutines that each use one owner for all their locks.
+// Owner sets the holder's name, which operators see when they inspect the lock. The default consists of the host name,
+// the process id and a random number that is new for each call. The server can detect a deadlock between goroutines
+// only if each of them uses one owner for all its locks.
 func Owner(owner string) Option {
 	return func(s *settings) { s.owner = owner }
 }
 
-// Shared holds the lock together with other readers. Writers leave it out.
+// Shared acquires a read lock, which several readers can hold at once. Writers omit this option.
 func Shared() Option {
 	return func(s *settings) { s.mode = append(s.mode, "SHARED") }
 }
 
-// Limit sets how many can hold the lock at once, as with a semaphore. Use the same number everywhere.
+// Limit makes the lock a semaphore with n permits. Each holder takes one permit, unless it uses [Permits]. All users of
+// a key should pass the same limit.
 func Limit(n int) Option {
 	return func(s *settings) { s.mode, s.limit = append(s.mode, "LIMIT", n), n }
 }

@@ -13,12 +13,14 @@ var (
 	sessions   = map[redis.UniversalClient]*session{}
 )
 
-// A sessionUse has the finalizer that tells a shared session when one Locks is garbage. The finalizer cannot be on the
-// Locks: a listener may refer to them, and Go never collects a cycle that has a finalizer.
+// A sessionUse belongs to one Locks. Its finalizer decrements the user count of the shared session once that Locks is
+// garbage. The finalizer cannot be set on the Locks itself: a listener may refer back to the Locks, and Go does not
+// collect a cycle that contains a finalizer.
 type sessionUse struct{ client redis.UniversalClient }
 
-// sharedSession returns the session of a client, so that the bounds also hold for a program that calls New for each
-// lock. The session is forgotten when its last user is garbage.
+// sharedSession returns the session that all Locks of this client share. Sharing keeps the limits on connections and
+// requests in force even if a program calls New for each lock. The session is removed when the last of its Locks is
+// garbage collected.
 func sharedSession(client redis.UniversalClient) (*session, *sessionUse) {
 	if client == nil || !reflect.ValueOf(client).Comparable() {
 		return newSession(newAdapter(client)), nil

@@ -18,35 +18,40 @@ var (
 	errFixedEnd  = errors.New("its fixed lease expired")
 )
 
-// A lease keeps a grant until it is released, exported or lost.
+// A lease tracks and renews a granted lock until the lock is released, exported or lost.
 type lease struct {
-	session      *session
-	ctx          context.Context // Has the caller's values, and never ends.
-	work         context.Context // Ends with the caller's context, or with the outcome as its cause.
+	session *session
+	ctx     context.Context // Carries the values of the caller's context, but is never cancelled.
+	// work is cancelled with the caller's context, or when the lease ends. In that case its cause is outcome.
+	work         context.Context
 	endWork      context.CancelCauseFunc
-	renewals     context.Context // Ends when no renewal is wanted any more.
+	renewals     context.Context // Cancelled when the lease no longer needs renewals.
 	stopRenewals context.CancelFunc
 	ended        chan struct{}
-	released     chan struct{} // Closed when the release has finished, which may be after a loss.
+	released     chan struct{} // Closed when the release has finished, even if the lock was lost before.
 	job          job
-	holdUntil    time.Time // The end of the minimum hold.
-	extending    semaphore // Taken for all attempts of an extension, which replace a renewal that is due.
-	turn         semaphore // Taken for each renewal: it replaces the lease, so two must not cross.
+	holdUntil    time.Time // The time until which HoldAtLeast keeps the lock taken.
+	// extending is held by Extend across all its retries. A scheduled renewal waits for it, since the extension may
+	// make that renewal unnecessary.
+	extending semaphore
+	// turn is held during each LOCK.RENEW. A renewal overwrites the expiry on the server, so only one may be in flight.
+	turn semaphore
 
-	mu         sync.Mutex
-	term       term
-	holds      int    // How many Locks have not been released.
-	outcome    error  // Nil while held; then errReleased, ErrLost, or why the release was refused.
-	isRenewing bool   // A goroutine works on the renewal that is due.
+	mu    sync.Mutex
+	term  term
+	holds int // The number of Lock values that share this lease and are not released.
+	// outcome is nil while the lock is held. Then it is errReleased, ErrLost, or the error of a refused release.
+	outcome    error
+	isRenewing bool   // Whether a goroutine is running the scheduled renewal.
 	cause      error  // Why the last renewal or release failed.
-	onLoss     func() // Must not block.
-	loss       error  // Set with ErrLost, which it wraps. Says why.
-	logLoss    func() // Set with ErrLost. Logs once.
+	onLoss     func() // Called with mu held when the lock is lost, so it must not block.
+	loss       error  // Says why the lock was lost, and wraps ErrLost. Nil until the lock is lost.
+	logLoss    func() // Logs the loss on its first call only. Nil until the lock is lost.
 
 	onEnd func(leaseEnd) // Called with mu held when outcome is set, so it must not block.
 }
 
-// A leaseEnd says how a lease has ended. Its errors are the lease's fields of the same names.
+// A leaseEnd says how a lease has ended. outcome and loss are copies of lease.outcome and lease.loss.
 type leaseEnd struct {
 	outcome, loss error
 	isExported    bool
@@ -76,7 +81,7 @@ func newLease(ctx context.Context, s *session, t term) *lease {
 	return l
 }
 
-// state returns nil while the lock is held, and the outcome afterwards.
+// state checks the lease against the clock. It returns nil while the lock is held, and l.outcome afterwards.
 func (l *lease) state() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -84,7 +89,7 @@ func (l *lease) state() error {
 	return l.outcome
 }
 
-// lossCause reads the clock, and returns nil unless the lock is lost.
+// lossCause checks the lease against the clock, and returns why the lock was lost, or nil if it was not lost.
 func (l *lease) lossCause() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -92,7 +97,8 @@ func (l *lease) lossCause() error {
 	return l.loss
 }
 
-// isHeld reads the clock, and ends a lease that has expired. It needs l.mu.
+// isHeld reports whether the lock is still held. If the lease has expired by now, isHeld first marks the lock as lost.
+// The caller must hold l.mu.
 func (l *lease) isHeld() bool {
 	switch {
 	case l.outcome != nil, l.term.isRunning():
@@ -107,7 +113,7 @@ func (l *lease) isHeld() bool {
 	return l.outcome == nil
 }
 
-// isKept is isHeld until the release begins. It needs l.mu.
+// isKept reports whether the lock is held and its release has not begun. The caller must hold l.mu.
 func (l *lease) isKept() bool { return l.isHeld() && l.holds > 0 }
 
 func (l *lease) holdLeft() time.Duration { return roundUp(time.Until(l.holdUntil)) }
@@ -118,14 +124,14 @@ func (l *lease) noteFailure(err error) {
 	l.cause = lastFailure(l.cause, err)
 }
 
-// lastFailure returns why requests fail, if that is known.
+// lastFailure returns the last known reason why requests for this lease fail, or nil.
 func (l *lease) lastFailure() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return lastFailure(l.session.outage(l.term.key), l.cause)
 }
 
-// whenLost has tell called as a part of the loss, or now if that is over.
+// whenLost calls tell when the lock is lost, or at once if it is lost already. tell runs with l.mu held.
 func (l *lease) whenLost(tell func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -151,7 +157,7 @@ func (l *lease) tellEnd() {
 	}
 }
 
-// enter adds a hold, and reports whether it could.
+// enter counts a re-entry. It reports false if the lock is no longer held or is being released.
 func (l *lease) enter() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -162,7 +168,7 @@ func (l *lease) enter() bool {
 	return true
 }
 
-// settle ends the lease by the server's last word on it.
+// settle ends the lease according to the result of its release, unless the lease has ended already.
 func (l *lease) settle(wasHeld bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -177,7 +183,8 @@ func (l *lease) settle(wasHeld bool, err error) {
 	}
 }
 
-// deny records that the server has refused the token, unless the release may have caused that.
+// deny marks the lock as lost because the server no longer accepts its token. It does nothing once the release has
+// begun, because the release itself may be the reason.
 func (l *lease) deny() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -186,7 +193,8 @@ func (l *lease) deny() {
 	}
 }
 
-// export ends this process's part in the lease, and leaves it on the server.
+// export stops maintaining the lease in this process without releasing the lock on the server. It returns the term from
+// which another process can resume the lock.
 func (l *lease) export(ctx context.Context) (term, error) {
 	if err := l.renewFor(ctx, renewal{isClaim: true}); err != nil {
 		return term{}, err
@@ -209,7 +217,7 @@ func (l *lease) export(ctx context.Context) (term, error) {
 	return t, nil
 }
 
-// lose needs l.mu.
+// lose marks the lock as lost for the given reason, notifies the work and logs the loss. The caller must hold l.mu.
 func (l *lease) lose(cause error) {
 	l.loss = fmt.Errorf("%w: %s", ErrLost, cause.Error())
 	l.logLoss = sync.OnceFunc(func() {
@@ -219,10 +227,11 @@ func (l *lease) lose(cause error) {
 		l.onLoss()
 	}
 	l.finish(ErrLost)
-	go l.logLoss() // A slow log handler must not delay other leases.
+	go l.logLoss() // Log on another goroutine, so that a slow log handler does not delay other leases.
 }
 
-// finish needs l.mu.
+// finish ends the lease with the given outcome: it stops the renewals and cancels the work's context. The caller must
+// hold l.mu.
 func (l *lease) finish(outcome error) {
 	l.outcome = outcome
 	l.session.scheduler.cancel(&l.job)

@@ -2,8 +2,8 @@ package redislock
 
 import "time"
 
-// leave ends a hold. The last one starts to release the lock, also a lost one, which the server may still have. The
-// others get their outcome at once.
+// leave is called once for each Lock that shares this lease. The last call starts the release on the server, even for a
+// lost lock, which the server may still have. Earlier calls send nothing, and return the lease's current outcome.
 func (l *lease) leave(patience time.Duration) (isLast bool, err error) {
 	t, isLast, err := l.endHold()
 	if !isLast {
@@ -23,14 +23,18 @@ func (l *lease) leave(patience time.Duration) (isLast bool, err error) {
 		case r.sent.IsZero():
 			l.startRelease(t, pauses, patience, finish)
 		default:
-			if errorCode(r.err) != "" { // The direct timeout is no failure of the server.
+			// Record only error replies. Hitting the short directTimeout does not mean that the server has failed.
+			if errorCode(r.err) != "" {
 				l.noteFailure(r.err)
 			}
 			time.AfterFunc(pauses.next()-time.Since(r.sent), func() { l.startRelease(t, pauses, patience, finish) })
 		}
-	case l.session.isQuorum(): // Its nodes never shorten a lease.
+	case l.session.isQuorum():
+		// A quorum's nodes cannot shorten a lease to the rest of the minimum hold, so delay the release until that hold
+		// ends.
 		if !t.end.After(l.holdUntil) {
-			// The lease may be over by then. With a token, the coordinator would count that as a loss.
+			// The lease may expire before the delayed release. Omit the token, because a coordinator counts a release
+			// with a token as a lost lease if it finds no lock.
 			t.token = 0
 		}
 		time.AfterFunc(rest, func() { l.startRelease(t, pauses, 0, func(bool, error) {}) })
@@ -50,7 +54,7 @@ func (l *lease) leave(patience time.Duration) (isLast bool, err error) {
 func (l *lease) endHold() (t term, isLast bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.outcome == errReleased { // By export.
+	if l.outcome == errReleased { // The lock was exported, so there is nothing to release.
 		return t, false, nil
 	}
 	if l.holds--; l.holds > 0 {
@@ -60,7 +64,8 @@ func (l *lease) endHold() (t term, isLast bool, err error) {
 	return l.term, true, nil
 }
 
-// releaseDirect makes a first attempt on the caller's goroutine, unless that could outlast the lease.
+// releaseDirect tries the release once on the caller's goroutine, unless the lease could expire during that request.
+// isOver reports whether the result is final.
 func (l *lease) releaseDirect(t term) (_ result, isOver bool) {
 	if time.Until(t.end) <= directTimeout {
 		return result{}, false
@@ -69,7 +74,8 @@ func (l *lease) releaseDirect(t term) (_ result, isOver bool) {
 	return r, isAnswered && !isTransient(r.err)
 }
 
-// startRelease releases the lock in the background, or cuts its lease to the rest of the minimum hold.
+// startRelease releases the lock in the background. If the minimum hold has not ended yet, it instead shortens the
+// lease to end with that hold.
 func (l *lease) startRelease(t term, pauses backoff, patience time.Duration, done func(wasHeld bool, err error)) {
 	isRemembered := !l.session.isQuorum() && l.holdLeft() == 0
 	r := retry{route: l.session.route, priority: releasing, limit: t.ttl, patience: patience, pauses: pauses, note: l.noteFailure}
@@ -80,12 +86,15 @@ func (l *lease) startRelease(t term, pauses backoff, patience time.Duration, don
 		return t.release(t.token)
 	}
 	r.start(l.ctx, func(last result, isRepeat bool) {
-		if isTTLRefusal(last.err) { // The server's limit has fallen. The lease stays as it is, and covers the hold.
+		// The server's maximum TTL was lowered below the rest of the minimum hold. The current lease stays in place and
+		// covers that hold, so the release counts as successful.
+		if isTTLRefusal(last.err) {
 			done(true, nil)
 			return
 		}
 		wasHeld, err := decodeHeld(last)
-		// Only LOCK.RELEASE repeats its reply when an earlier attempt has freed the lock.
+		// After a retry, "not held" may mean that an earlier attempt already freed the lock, so it counts as success.
+		// The exception is LOCK.RELEASE on a single server, which remembers releases and repeats its first reply.
 		done(wasHeld || isRepeat && !isRemembered && l.holdLeft() == 0, err)
 	})
 }

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// A renewal says why LOCK.RENEW is sent. Its zero value is the renewal that is due.
+// A renewal says why a LOCK.RENEW is sent: to confirm a grant that came in a notification (isClaim), or for Extend
+// (extension). The zero value stands for the scheduled, periodic renewal.
 type renewal struct {
 	isClaim   bool
 	extension time.Duration
@@ -14,10 +15,11 @@ type renewal struct {
 
 func (r renewal) isDue() bool { return r == renewal{} }
 
-// awaitsRenewal needs l.mu.
+// awaitsRenewal reports whether the lease needs another renewal and none is in progress. The caller must hold l.mu.
 func (l *lease) awaitsRenewal() bool { return l.holds > 0 && !l.isRenewing && !l.term.due.IsZero() }
 
-// reschedule sets the next tick to the renewal, or to the end of the lease. It needs l.mu.
+// reschedule schedules tick for the next renewal or, if no renewal is awaited, for the end of the lease. The caller
+// must hold l.mu.
 func (l *lease) reschedule() {
 	switch {
 	case l.outcome != nil:
@@ -44,7 +46,8 @@ func (l *lease) tick() {
 	l.reschedule()
 }
 
-// renewFor renews for a caller, whose context can cancel that. The client's hooks still get the values of the lease.
+// renewFor runs a renewal on behalf of Extend or Export. The caller's context can cancel the renewal, but the Redis
+// client's hooks see the context values of the original acquisition.
 func (l *lease) renewFor(caller context.Context, r renewal) error {
 	if caller.Err() != nil {
 		return caller.Err()
@@ -62,8 +65,8 @@ func (l *lease) renewFor(caller context.Context, r renewal) error {
 	return withCause(caller.Err(), cmp.Or(l.lastFailure(), err))
 }
 
-// renew retries until there is an outcome or ctx ends. A renewal that is due has nobody to report a refusal to, and
-// retries after that too.
+// renew sends LOCK.RENEW, and retries after transient errors until ctx ends. A scheduled renewal has no caller to
+// return an error to, so it retries after any error except ErrLost.
 func (l *lease) renew(ctx context.Context, r renewal) error {
 	if r.extension > 0 {
 		if !l.extending.take(ctx) {
@@ -93,7 +96,8 @@ func (l *lease) renew(ctx context.Context, r renewal) error {
 	}
 }
 
-// followLimit makes the next renewal ask for less if the server refused this one, and reports whether to send it at once.
+// followLimit lowers the lease's TTL if err says that it exceeds the server's maximum. It reports whether to retry at
+// once, without a pause.
 func (l *lease) followLimit(err error) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -101,7 +105,8 @@ func (l *lease) followLimit(err error) bool {
 	h.minHold = l.holdLeft()
 	isShorter := l.session.ttlLimit.follow(err, &h)
 	l.term.ttl = h.ttl
-	// The rest of a minimum hold is always a little shorter than last time, so that alone is no reason to skip the pause.
+	// Do not retry at once if the TTL only fell to the remaining minimum hold. That time shrinks with every attempt, so
+	// the retries would become a busy loop.
 	return isShorter && h.ttl > h.minHold
 }
 
@@ -120,7 +125,7 @@ func (l *lease) attempt(ctx context.Context, r renewal) error {
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.isKept() { // A lost lock stays lost, and the release may have overtaken this renewal.
+	if !l.isKept() { // Ignore the reply if the lock was lost meanwhile, which is final, or if its release has begun.
 		return ErrLost
 	}
 	if !l.session.isQuorum() && (reply.isUnanswered() || token.wasResent()) {
@@ -146,7 +151,7 @@ func (l *lease) attempt(ctx context.Context, r renewal) error {
 	return nil
 }
 
-// prepare returns the lease to ask for, or 0 if there is nothing to send.
+// prepare returns a copy of the current term and the lease length to request. The length is 0 if no request is needed.
 func (l *lease) prepare(r renewal, now time.Time) (t term, length time.Duration, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -157,20 +162,22 @@ func (l *lease) prepare(r renewal, now time.Time) (t term, length time.Duration,
 		length = max(r.extension, l.holdLeft())
 	case l.term.due.IsZero(), r.isClaim && !l.term.isUnclaimed:
 		return t, 0, nil
-	case r.isDue() && l.term.due.Sub(now) > l.term.ttl/30: // The request that had the turn has made it needless.
+	case r.isDue() && l.term.due.Sub(now) > l.term.ttl/30:
+		// Another renewal or extension finished while this one waited, so no renewal is due any more.
 		return t, 0, nil
 	default:
 		length = l.term.renewal(now)
 	}
 	length = min(length, l.term.rest(now))
-	if !l.session.isQuorum() { // Its nodes never shorten a lease.
+	if !l.session.isQuorum() { // A renewal can shorten the lease on a single server, but never on a quorum's nodes.
 		l.term.shorten(now, length)
 		l.reschedule()
 	}
 	return l.term, length, nil
 }
 
-// restart starts the lease of a grant anew, before any lock has it. It fails with ErrLost if none is running then.
+// restart renews a grant for its full TTL before a Lock is created for it, and updates t. It returns ErrLost if the
+// server no longer has the grant, or if the new lease has expired by the time the reply arrives.
 func (r route) restart(ctx context.Context, t *term, limit time.Duration) error {
 	token := &countedToken{value: t.token}
 	last, isRepeat := r.retry(ctx, renewing, limit, func() command { return t.renew(token, t.ttl) })

@@ -2,28 +2,36 @@ package redislock
 
 import "time"
 
-// A term says when the lease of a grant ends, and when and for how long to renew it.
+// A term holds the timing of a granted lock: when its lease ends, when the next renewal is due, and what length to
+// request.
 type term struct {
 	holder
-	token       int64
-	end         time.Time     // By this process's clock, and no later than on the server.
-	due         time.Time     // The next renewal. Zero for a fixed lease that has reached its target, and for the last lease.
-	target      time.Time     // When a fixed lease is meant to end.
-	cap         time.Duration // The shortest renewal without a reply, or 0. It may still replace a longer lease.
-	isUnclaimed bool          // From a grant by message to the first renewal.
+	token int64
+	end   time.Time // When the lease ends by the local clock. It ends no earlier on the server.
+	// due is the time of the next renewal. It is zero if no renewal will follow, because the lease already reaches
+	// target (with Fixed) or maxHoldDeadline.
+	due    time.Time
+	target time.Time // When the lease is meant to end if the lock is Fixed.
+	// cap is the shortest length requested by a renewal that got no reply, or 0. That request may still reach the
+	// server and overwrite a longer lease, so no lease is trusted for longer than cap.
+	cap time.Duration
+	// isUnclaimed is true for a grant that came in a notification, until its first renewal confirms it.
+	isUnclaimed bool
 
-	maxHoldDeadline time.Time // The end of the maximum hold, or zero. It never moves.
+	maxHoldDeadline time.Time // When HoldAtMost ends the lock, or zero without that option. It is set only once.
 }
 
-// confirmedTerm returns the term of a reply that promised validity.
+// confirmedTerm returns the term for a grant that came in a reply. The lease lasts for validity, counted from when the
+// request was sent.
 func confirmedTerm(h holder, token int64, sent time.Time, validity time.Duration) *term {
 	t := &term{holder: h, token: token}
 	t.extend(h.ttl, sent, validity)
 	return t
 }
 
-// announcedTerm returns the term of a message, or nil if too little of it is left. first is when the request was
-// first sent: no place on any server is older, and the span counts from the place.
+// announcedTerm returns the term for a grant that came in a notification, or nil if less than two thirds of the TTL are
+// left. The server measures n.span from when the request joined its queue. That cannot be earlier than first, the time
+// when the request was first sent, so first + span is a safe end. A margin allows for clock drift.
 func announcedTerm(h holder, first time.Time, n notice, now time.Time) *term {
 	target := n.arrived.Add(h.ttl)
 	end := earlier(first.Add(n.span/100*99-3*time.Millisecond), target)
@@ -36,7 +44,8 @@ func announcedTerm(h holder, first time.Time, n notice, now time.Time) *term {
 	return t.limited(n.arrived)
 }
 
-// limited starts the maximum hold, if there is one, at the arrival of a reply or message.
+// limited sets the deadline for HoldAtMost, if that option is used, counting from the arrival of the grant. It returns
+// t.
 func (t *term) limited(arrived time.Time) *term {
 	if t.maxHold > 0 {
 		t.maxHoldDeadline = arrived.Add(t.maxHold)
@@ -45,14 +54,15 @@ func (t *term) limited(arrived time.Time) *term {
 	return t
 }
 
-// isLast reports whether this is the last lease of a maximum hold. A shorter extension ends that.
+// isLast reports whether the lock has a maximum hold and will not be renewed again. An Extend to an earlier end makes
+// renewals resume.
 func (t *term) isLast() bool { return !t.maxHoldDeadline.IsZero() && t.due.IsZero() }
 
-// makeLast is for a quorum that was asked for the whole rest. It confirms less, so its leases would approach the
-// deadline for ever.
+// makeLast stops the renewals after a quorum was asked for all the time up to maxHoldDeadline. A quorum always confirms
+// slightly less than requested, so further renewals would approach the deadline without reaching it.
 func (t *term) makeLast() { t.due = time.Time{} }
 
-// endsAtLimit reports whether the maximum hold is to blame if the lease is found to be over now.
+// endsAtLimit reports whether an expiry that is noticed now is due to HoldAtMost, rather than to failed renewals.
 func (t *term) endsAtLimit(now time.Time) bool { return t.isLast() || t.rest(now) == 0 }
 
 func (t *term) stopAtLimit() {
@@ -61,7 +71,7 @@ func (t *term) stopAtLimit() {
 	}
 }
 
-// rest returns the longest lease that may be asked for.
+// rest returns the time left until maxHoldDeadline, which is the longest lease that a renewal may request.
 func (t *term) rest(now time.Time) time.Duration {
 	if t.maxHoldDeadline.IsZero() {
 		return forever
@@ -71,7 +81,7 @@ func (t *term) rest(now time.Time) time.Duration {
 
 func (t *term) isRunning() bool { return time.Now().Before(t.end) }
 
-// renewal returns the lease that a renewal asks for, apart from the limit.
+// renewal returns the lease length that a scheduled renewal requests, before it is cut to the maximum hold.
 func (t *term) renewal(now time.Time) time.Duration {
 	if t.isFixed {
 		return roundUp(t.target.Sub(now))
@@ -79,7 +89,8 @@ func (t *term) renewal(now time.Time) time.Duration {
 	return t.ttl
 }
 
-// shorten assumes that a LOCK.RENEW about to be sent takes effect without a reply.
+// shorten is called before a LOCK.RENEW for length is sent. If that request would shorten the lease, t.end is set to
+// the earlier time at once, because the request may take effect even if its reply is lost.
 func (t *term) shorten(now time.Time, length time.Duration) {
 	if end := now.Add(length); end.Before(t.end) {
 		t.end = end
@@ -117,7 +128,7 @@ func earlier(a, b time.Time) time.Time {
 	return b
 }
 
-// roundUp returns whole milliseconds, and 0 for a time that has passed.
+// roundUp rounds d up to whole milliseconds. It returns 0 if d is negative.
 func roundUp(d time.Duration) time.Duration {
 	return (min(max(d, 0), maxTime) + time.Millisecond - 1).Truncate(time.Millisecond)
 }

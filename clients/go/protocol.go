@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// The constants that all packages share. docs/contributing/clients.md explains them.
+// These constants are the same in the client packages of all languages. docs/contributing/clients.md explains them.
 const (
 	attemptTimeout      = 2 * time.Second
 	grace               = time.Second
@@ -19,8 +19,8 @@ const (
 	maxBackoff          = time.Second
 	maxInFlight         = 256
 	maxConnections      = 4
-	quorumConnections   = 64 // To each coordinator, apart from those that wait for a lock.
-	reservedConnections = 16 // So many of them are kept for renewals and releases.
+	quorumConnections   = 64 // The limit per coordinator, not counting connections that wait in BLOCK.
+	reservedConnections = 16 // This many of quorumConnections are reserved for renewals and releases.
 	connectionIdleTime  = 10 * time.Second
 	ttlLimitMemory      = time.Minute
 	minGuessedTTL       = time.Second
@@ -31,24 +31,27 @@ const (
 	minQuorumTimeout    = 100 * time.Millisecond
 )
 
-// An opening connection that is cut short sooner than this says nothing about the server.
+// slowHandshake is how long a TLS connection attempt must have lasted before its timeout is reported as an unfinished
+// handshake. A shorter attempt says nothing about the server.
 const slowHandshake = 100 * time.Millisecond
 
-// grantSuffix asks the server to put the grant into the message, and to watch the waiter's connection.
+// grantSuffix is appended to the name of the notification channel. It asks the server to include the grant in the
+// notification, and to expire a waiter's queue entry early if the waiter's connection closes.
 const grantSuffix = "+grant"
 
 const forever = time.Duration(math.MaxInt64)
 
-// maxTime is over a century, and leaves room for sums.
+// maxTime is over a century, but small enough that adding two such durations does not overflow.
 const maxTime = forever / 2
 
-// A command is a name, a key, and further arguments.
+// A command is a Redis command: its name, then the lock's key, then further arguments.
 type command []any
 
 func (c command) key() string    { return c[1].(string) }
 func (c command) mayGrant() bool { return c[0] == "LOCK.ACQUIRE" }
 
-// isConfirmedBy reports whether a reply can only come from the server that had the hold.
+// isConfirmedBy reports whether the reply r shows that the lock was held on the server that answered. A server that
+// never had the lock could not give such a reply.
 func (c command) isConfirmedBy(r result) bool {
 	if c[0] == "LOCK.GUARD" {
 		return r.err == nil || isNil(r.err)
@@ -57,18 +60,20 @@ func (c command) isConfirmedBy(r result) bool {
 	return held && !c.mayGrant()
 }
 
-// onQuorum returns the coordinator's command for that of a server.
+// onQuorum returns the quorum version of a command, for example LOCK.QRENEW for LOCK.RENEW.
 func (c command) onQuorum() command {
 	return append(command{strings.Replace(c[0].(string), "LOCK.", "LOCK.Q", 1)}, c[1:]...)
 }
 
-// A holder has what every command about one hold repeats.
+// A holder identifies a lock and its owner, and has the lease settings that the commands for this lock need.
 type holder struct {
 	key, owner   string
 	ttl, minHold time.Duration
-	maxHold      time.Duration // Zero if there is none.
+	maxHold      time.Duration // The option HoldAtMost, or zero if it is not set.
 	isFixed      bool
-	followsLimit bool // The caller has set no ttl, and the lease is renewed: a shorter one serves as well.
+	// followsLimit says that ttl may be lowered to the server's maximum. It is true for a renewed lock with the default
+	// TTL.
+	followsLimit bool
 }
 
 func (h holder) acquire(id string, mode, queue []any) command {
@@ -80,7 +85,7 @@ func (h holder) renew(token *countedToken, length time.Duration) command {
 	return command{"LOCK.RENEW", h.key, h.owner, length.Milliseconds(), "TOKEN", token}
 }
 
-// release ends any grant of the owner if the token is 0.
+// release builds a LOCK.RELEASE command. With a token of 0, the command releases whichever grant the owner has.
 func (h holder) release(token int64) command {
 	if token == 0 {
 		return command{"LOCK.RELEASE", h.key, h.owner}
@@ -94,16 +99,16 @@ func joinQueue(keep time.Duration, channel string) []any {
 
 var leaveQueue = []any{"QUEUE", 0}
 
-// A result is how one attempt ended.
+// A result is the reply or error from one attempt to send a command.
 type result struct {
 	value any
 	err   error
-	sent  time.Time // Zero if the command never left the process.
+	sent  time.Time // When the command was sent. Zero if it was never sent.
 
-	wasRefused bool // The adapter knows that the command never left.
+	wasRefused bool // Set by an adapter that knows that the command never reached the server.
 }
 
-// isUnanswered reports whether the command may have taken effect, or still may, without a reply.
+// isUnanswered reports whether the command was sent but got no reply. Such a command may have run, or may still run.
 func (r result) isUnanswered() bool {
 	return !r.sent.IsZero() && r.err != nil && !isNil(r.err) && errorCode(r.err) == ""
 }
@@ -140,7 +145,8 @@ func decodeAcquire(r result) (acquireReply, error) {
 	return acquireReply{kind: granted, token: number}, nil
 }
 
-// decodeQuorumGrant decodes a reply to LOCK.QACQUIRE other than nil.
+// decodeQuorumGrant decodes a reply to LOCK.QACQUIRE. The caller must already have handled a nil reply, which means
+// "busy".
 func decodeQuorumGrant(r result) (token int64, validity time.Duration, err error) {
 	if r.err != nil {
 		return 0, 0, explain(r.err)
@@ -154,14 +160,15 @@ func decodeQuorumGrant(r result) (token int64, validity time.Duration, err error
 	return 0, 0, fmt.Errorf("%w: %#v", errUnexpectedReply, r.value)
 }
 
-// A notice is a grant in a message.
+// A notice is a grant that the server announced in a Pub/Sub message.
 type notice struct {
 	token   int64
-	span    time.Duration // From the start of the place to the end of the unclaimed grant.
+	span    time.Duration // The time from joining the server's queue until the grant expires, unless it is renewed.
 	arrived time.Time
 }
 
-// decodeMessage returns a request id and a grant. No grant means "ask again".
+// decodeMessage parses a notification of the form "id token span". If the message has no valid grant, n is nil, and the
+// waiter has to repeat its request.
 func decodeMessage(text string, arrived time.Time) (id string, n *notice) {
 	words := strings.SplitN(text, " ", 4)
 	if len(words) >= 3 {
@@ -172,7 +179,7 @@ func decodeMessage(text string, arrived time.Time) (id string, n *notice) {
 	return words[0], n
 }
 
-// parseNumber returns -1 for anything but a decimal number below 2^53.
+// parseNumber parses an unsigned decimal number below 2^53. It returns -1 for any other text.
 func parseNumber(text string) int64 {
 	number, err := strconv.ParseUint(text, 10, 53)
 	if err != nil {
@@ -201,7 +208,9 @@ func decodeHeld(r result) (bool, error) {
 func randomID() string {
 	id := make([]byte, 16)
 	if _, err := rand.Read(id); err != nil {
-		panic(err) // As Go 1.24 and later do. Equal ids would share one grant.
+		// crypto/rand itself crashes here since Go 1.24. Going on is unsafe, because requests with equal ids would
+		// share one grant.
+		panic(err)
 	}
 	return hex.EncodeToString(id)
 }

@@ -12,30 +12,32 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Why a lock was not granted, or is not held any more, for [errors.Is].
+// These errors say why a lock was not granted or is no longer held. Test for them with [errors.Is].
 var (
-	// ErrBusy: the time to wait is over.
+	// ErrBusy means that the lock was not granted within the time set by [Wait].
 	ErrBusy = errors.New("redislock: lock is busy")
-	// ErrLost: the lease ended before the release.
+	// ErrLost means that the lock ended before it was released, so another process may hold it now.
 	ErrLost = errors.New("redislock: lock was lost")
-	// ErrDeadlock: the holder waits for a lock of this owner.
+	// ErrDeadlock means that the wait would never end, because the lock's holder is this owner or waits for it.
 	ErrDeadlock = errors.New("redislock: deadlock")
-	// ErrQueueFull: the server lets nobody else wait.
+	// ErrQueueFull means that the server's limit on waiting requests is reached.
 	ErrQueueFull = errors.New("redislock: queue is full")
-	// ErrClosed: [Locks.Close] was called. A closed Redis client gives [redis.ErrClosed].
+	// ErrClosed means that [Locks.Close] was called. If the Redis client is closed, the error is [redis.ErrClosed]
+	// instead.
 	ErrClosed = errors.New("redislock: closed")
 )
 
 var errNoReply = fmt.Errorf("redislock: no reply from the server, or no free connection: %w", os.ErrDeadlineExceeded)
 
-// unfinishedHandshake names a timeout while connecting by TLS. A plain port takes a handshake for the beginning of a
-// command, and waits for the rest.
+// unfinishedHandshake returns the error for a timeout while connecting with TLS. A common cause is a port without TLS:
+// Redis reads the handshake as the start of a command, and waits for the rest.
 func unfinishedHandshake(address string) error {
 	return fmt.Errorf("redislock: the TLS handshake with %s did not finish: that port does not use TLS, or the server is "+
 		"silent: %w", address, os.ErrDeadlineExceeded)
 }
 
-// lastFailure returns which of two errors to report, if any. A timeout hides no earlier failure.
+// lastFailure chooses which of two successive errors to report. It prefers the later one, except that a timeout does
+// not replace an earlier error, which says more. A later errNoReply is always ignored, so the result may be nil.
 func lastFailure(earlier, later error) error {
 	if later == nil || later == errNoReply || earlier != nil && errors.Is(later, os.ErrDeadlineExceeded) {
 		return earlier
@@ -43,7 +45,8 @@ func lastFailure(earlier, later error) error {
 	return later
 }
 
-// A fullCoordinator is the refusal of a coordinator that has reached maxclients. The next one may have room.
+// A fullCoordinator wraps the error from a coordinator that has reached maxclients. The error counts as transient,
+// because the next coordinator may accept the connection.
 type fullCoordinator struct{ error }
 
 func (e fullCoordinator) Unwrap() error { return e.error }
@@ -58,7 +61,8 @@ func isUnknownCommand(err error) bool {
 
 var errUnexpectedReply = errors.New("redislock: unexpected reply")
 
-// isNil recognises a nil reply. Sentinel's nil for an unknown primary, which go-redis wraps, is none.
+// isNil reports whether err is a nil reply to a command. go-redis also wraps redis.Nil in its error for a primary that
+// Sentinel does not know, and that error does not count.
 func isNil(err error) bool {
 	return errors.Is(err, redis.Nil) && !strings.Contains(err.Error(), "sentinels")
 }
@@ -67,7 +71,7 @@ func isClientClosed(err error) bool { return errors.Is(err, redis.ErrClosed) }
 
 // errorCode returns the first word of an error reply, and "" for any other error.
 func errorCode(err error) string {
-	if err == nil { // Before reply is allocated.
+	if err == nil { // Return early, because errors.As would make reply escape to the heap.
 		return ""
 	}
 	var reply redis.Error
@@ -78,7 +82,7 @@ func errorCode(err error) string {
 	return code
 }
 
-// needsLookup reports whether another server may be the primary by now.
+// needsLookup reports whether err suggests a failover, so that the client should look up the primary again.
 func needsLookup(err error) bool {
 	switch errorCode(err) {
 	case "READONLY", "NOREPLICAS", "MASTERDOWN":
@@ -102,19 +106,21 @@ func isTransient(err error) bool {
 	return needsLookup(err)
 }
 
-// The refusals of lock.max-ttl and lock.quorum-max-ttl have no code of their own.
+// ttlRefusal matches the error for a TTL above lock.max-ttl or lock.quorum-max-ttl. The text has to be matched, because
+// that error has no code of its own.
 var ttlRefusal = regexp.MustCompile(`max-ttl allows(?:: (\d+) ms)?`)
 
 func isTTLRefusal(err error) bool { return allowedTTL(err, holder{}) > 0 }
 
-// allowedTTL returns the longest lease to ask for if the server refused the ttl as too long, and otherwise 0. Older
-// modules do not name their limit, so it is approached by halves.
+// allowedTTL returns the TTL to try next if err says that the requested TTL is too long, and otherwise 0. Older modules
+// do not state their maximum in the error, so the TTL is halved for them.
 func allowedTTL(err error, h holder) time.Duration {
 	if code := errorCode(err); code != "ERR" && code != "NOQUORUM" {
 		return 0
 	}
 	var lowest time.Duration
-	for _, refusal := range ttlRefusal.FindAllStringSubmatch(err.Error(), -1) { // A coordinator quotes several nodes.
+	// A coordinator's error can quote the limits of several nodes. Use the lowest.
+	for _, refusal := range ttlRefusal.FindAllStringSubmatch(err.Error(), -1) {
 		limit := milliseconds(parseNumber(refusal[1]))
 		if limit <= 0 {
 			limit = max((h.ttl / 2).Truncate(time.Millisecond), minGuessedTTL, h.minHold)
@@ -124,7 +130,8 @@ func allowedTTL(err error, h holder) time.Duration {
 	return lowest
 }
 
-// explain tells apart what a caller can act on.
+// explain wraps an error reply that the application can act on, either in an exported error such as ErrDeadlock or with
+// advice. It returns other errors unchanged.
 func explain(err error) error {
 	switch code := errorCode(err); {
 	case code == "DEADLOCK":
@@ -141,18 +148,18 @@ func explain(err error) error {
 	return err
 }
 
-// withCause adds to a timeout, or to the error of a context, why the server was out of reach.
+// withCause combines err, a timeout or a context's error, with the reason why the server could not be reached.
 func withCause(err, cause error) error {
 	switch {
 	case cause == nil:
 		return err
-	case err == errNoReply: // A refused certificate is no silence.
+	case err == errNoReply: // Drop the words "no reply", which would be wrong for a cause such as a rejected certificate.
 		return fmt.Errorf("redislock: %w: %w", os.ErrDeadlineExceeded, cause)
 	}
 	return fmt.Errorf("%w: %w", err, cause)
 }
 
-// withTTL adds the length of an expired lease, which reveals a TTL in the wrong unit.
+// withTTL adds the TTL to the error for an expired lease, so that a TTL given in the wrong unit is easy to spot.
 func withTTL(err error, ttl time.Duration) error {
 	return fmt.Errorf("%w (ttl %d ms)", err, ttl.Milliseconds())
 }

@@ -5,22 +5,22 @@ import (
 	"time"
 )
 
-// Info is what [Locks.Inspect] saw.
+// Info is the state of a lock, as returned by [Locks.Inspect].
 type Info struct {
 	Locked  bool
-	Shared  bool          // The lock is held by readers or by permits.
-	TTL     time.Duration // Until the last lease ends. Negative if the lock is free, or never expires.
-	Waiters int           // Always 0 over a quorum.
-	Holders []Holder      // Up to 100 of them.
+	Shared  bool          // Whether the lock is held as a read lock or as a semaphore.
+	TTL     time.Duration // The time until the last lease ends. Negative if the lock is free or never expires.
+	Waiters int           // The number of waiting requests. Always 0 on a quorum.
+	Holders []Holder      // The current holders. At most 100 are listed.
 }
 
-// A Holder is one grant of a lock, which [Locks.ForceRelease] can end.
+// A Holder describes one current holder of a lock. Pass it to [Locks.ForceRelease] to take the lock away.
 type Holder struct {
 	Key, Owner string
-	Token      int64         // 0 for a lock of other software, and for a reader over a quorum.
-	TTL        time.Duration // Negative if the lease never expires.
+	Token      int64         // The fencing token. It is 0 for another library's lock, and for a reader on a quorum.
+	TTL        time.Duration // The time until the lease ends. Negative if it never expires.
 
-	holds int64 // How often the owner has entered the lock on the server.
+	holds int64 // The server's re-entry count for this owner. Each entry needs its own release.
 }
 
 // decodeInfo decodes a reply to LOCK.INFO or LOCK.QINFO.
@@ -49,7 +49,7 @@ func decodeInfo(key string, r result) (Info, error) {
 		return info, nil
 	}
 
-	// A quorum has one token for all owners.
+	// The reply is from a quorum. It lists only the owners, with one token and one TTL for the whole lock.
 	owners, _ := lock["owners"].([]any)
 	for _, owner := range owners {
 		h := Holder{Key: key, Owner: fmt.Sprint(owner), TTL: info.TTL}
@@ -68,10 +68,10 @@ func isPersistentForeignKey(r result) bool {
 	return hasLayout && layout != "module" && info.number("ttl") == -1
 }
 
-// fields are a map in a reply.
+// fields holds the entries of a map in a server's reply.
 type fields map[any]any
 
-// decodeFields reads both versions of the protocol.
+// decodeFields decodes a map from a reply: a real map in RESP3, or a flat list of names and values in RESP2.
 func decodeFields(value any) fields {
 	if m, ok := value.(map[any]any); ok {
 		return m

@@ -21,33 +21,37 @@ const (
 
 // A request is one attempt to send a command.
 type request struct {
-	ctx      context.Context // Only its values count: the client's hooks get them.
+	// ctx supplies the values that the Redis client's hooks see. Cancelling it does not abort a request that was sent.
+	ctx      context.Context
 	command  command
 	priority priority
-	done     func(result) // Called once, unless the request is dropped. Must not block.
+	done     func(result) // done receives the result once, unless the request is dropped from the queue. It must not block.
 
 	ttl time.Duration // The TTL of the lock if the request is a renewal, and otherwise zero.
 
-	server       *server
-	place        *list.Element // Nil once the request has left the queue.
-	stopWatching func()        // Ends the pace monitor's watch. Nil unless the request is a renewal that had to wait.
+	server *server
+	place  *list.Element // The request's entry in the server's queue. Nil once it has left the queue.
+	// stopWatching stops the pace monitor's timer for this request. It is nil unless the request is a renewal that had
+	// to wait for a connection.
+	stopWatching func()
 }
 
-// A server has the requests for one node, so that a silent node holds back no other.
+// A server holds the request queues and connection counts for one Redis node. Each node has its own, so that an
+// unresponsive node does not delay requests for the others.
 type server struct {
 	queues   [priorities]list.List
-	borrowed int  // Connections in use, those whose attempt has timed out included.
-	mixed    int  // Connections that carry more than renewals.
-	isPrompt bool // The last attempt had a prompt reply.
-	failed   bool // The last attempt did not reach a primary.
+	borrowed int  // The number of connections in use, including those that hang after a timeout.
+	mixed    int  // The number of borrowed connections that carry requests other than renewals.
+	isPrompt bool // Whether the last attempt got its reply within promptReply.
+	failed   bool // Whether an attempt has failed to reach a primary, and no recovery has been reported since.
 	outage   outage
 	pace     paceMonitor
-	cause    error // The client's last error, if no reply has come since.
+	cause    error // The Redis client's last error, or nil if a reply has arrived since.
 	replies  int
 
-	direct        int             // Those of the mixed connections on which a caller sends.
-	openBatch     *directBatch    // The one that callers can still join.
-	directEnd     context.Context // Shared by the direct batches of one millisecond.
+	direct        int             // The number of mixed connections that sendDirect is using.
+	openBatch     *directBatch    // The direct batch that callers can still join, or nil.
+	directEnd     context.Context // The timeout context shared by direct batches that start within a millisecond.
 	stopDirectEnd context.CancelFunc
 }
 
@@ -60,15 +64,17 @@ func (s *server) hasQueued() bool {
 	return false
 }
 
-// mixedLimit keeps the last connection for renewals, unless it is the only one.
+// mixedLimit returns how many connections may carry requests other than renewals. One connection is reserved for
+// renewals, unless it is the only one.
 func mixedLimit(connections int) int { return max(connections-1, 1) }
 
-// A transport sends requests over a bounded number of the client's connections. Requests that find none free wait,
-// and then share a pipeline.
+// A transport sends requests over a bounded number of the Redis client's connections. While all of those are busy,
+// requests wait in queues, and are then sent together in a pipeline.
 type transport struct {
-	adapter   adapter
-	direct    *directAdapter // The same, if it is of that kind.
-	recovered func()         // Called when a server replies after a failure: it may be another one.
+	adapter adapter
+	direct  *directAdapter // The same adapter if it is a directAdapter, and otherwise nil.
+	// recovered is called when a server replies again after a failure, because the primary may have changed.
+	recovered func()
 
 	mu                             sync.Mutex
 	servers                        map[string]*server
@@ -81,7 +87,7 @@ func newTransport(adapter adapter, recovered func()) *transport {
 	return &transport{adapter: adapter, direct: direct, recovered: recovered, servers: map[string]*server{}}
 }
 
-// send makes one attempt. It returns errNoReply as soon as ctx ends.
+// send sends a command once and waits for the result. If ctx ends first, the result's error is errNoReply.
 func (t *transport) send(ctx context.Context, p priority, c command) result {
 	return t.sendRequest(&request{ctx: ctx, command: c, priority: p})
 }
@@ -107,7 +113,7 @@ func (t *transport) sendRequest(r *request) result {
 	}
 }
 
-// submit starts an attempt without waiting for it.
+// submit queues a request for sending, and returns without waiting for the result.
 func (t *transport) submit(r *request) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -117,7 +123,7 @@ func (t *transport) submit(r *request) {
 	}
 }
 
-// drop removes a request that was not sent yet, and reports whether it did.
+// drop removes a request from its queue. It reports false if the request has already been taken for sending.
 func (t *transport) drop(r *request) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -137,7 +143,7 @@ func (r *request) endWait() {
 	}
 }
 
-// cause returns why the server of a key is out of reach, or nil if the client has not said.
+// cause returns why the key's server cannot be reached, or nil if no reason is known.
 func (t *transport) cause(key string) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -150,8 +156,8 @@ func (t *transport) outageOf(key string) *outage {
 	return &t.serverOf(key).outage
 }
 
-// diagnose looks for a cause in the background. go-redis may redial for longer than a caller waits, and says nothing
-// meanwhile.
+// diagnose opens a test connection in the background, to learn why the key's server does not answer. go-redis may keep
+// redialling for longer than a caller waits, and reports no error until it gives up.
 func (t *transport) diagnose(key string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -164,7 +170,8 @@ func (t *transport) diagnose(key string) {
 	record := func(cause error) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		if s.replies == replies && (s.cause == nil || errors.Is(s.cause, recorded)) { // Otherwise an attempt has said more meanwhile.
+		// Discard the finding if a real request has meanwhile got a reply or an error of its own.
+		if s.replies == replies && (s.cause == nil || errors.Is(s.cause, recorded)) {
 			s.cause, recorded = cause, cause
 		}
 	}
@@ -175,7 +182,7 @@ func (t *transport) diagnose(key string) {
 	}()
 }
 
-// serverOf needs t.mu.
+// serverOf returns the state of the key's server, and creates it on first use. The caller must hold t.mu.
 func (t *transport) serverOf(key string) *server {
 	name := t.adapter.serverOf(key)
 	if t.servers[name] == nil {
@@ -184,14 +191,14 @@ func (t *transport) serverOf(key string) *server {
 	return t.servers[name]
 }
 
-// enqueue needs t.mu.
+// enqueue queues a request for its key's server, and sends it if a connection is free. The caller must hold t.mu.
 func (t *transport) enqueue(r *request) {
 	r.server = t.serverOf(r.command.key())
 	r.place = r.server.queues[r.priority].PushBack(r)
 	t.dispatch(r.server)
 }
 
-// dispatch starts a batch on each free connection. It needs t.mu.
+// dispatch sends a batch of queued requests on each free connection, renewals first. The caller must hold t.mu.
 func (t *transport) dispatch(s *server) {
 	connections, batchSize := t.adapter.limits()
 	for s.borrowed < connections {
@@ -227,8 +234,8 @@ func (s *server) take(batch []*request, p priority, size int) []*request {
 	return batch
 }
 
-// run sends a batch. Its requests fail after the attempt timeout, but the connection counts as borrowed until
-// go-redis returns: otherwise a silent server would drain the application's pool.
+// run sends a batch and delivers its results. The requests fail after attemptTimeout, but the connection counts as
+// borrowed until go-redis returns. Otherwise an unresponsive server would use up the application's whole pool.
 func (t *transport) run(s *server, batch []*request, isMixed bool) {
 	commands := make([]command, len(batch))
 	for i, r := range batch {
@@ -253,13 +260,15 @@ func (t *transport) run(s *server, batch []*request, isMixed bool) {
 		t.watchSilent(s, returned)
 	})
 
-	diagnosis := time.AfterFunc(grace/2, func() { t.diagnose(commands[0].key()) }) // In time for a try.
+	// Start the diagnosis early enough that even a call with Wait(0) can report the cause before its grace period ends.
+	diagnosis := time.AfterFunc(grace/2, func() { t.diagnose(commands[0].key()) })
 	results := t.adapter.execute(ctx, commands)
 	diagnosis.Stop()
 	isInTime := stopTimeout()
 	close(returned)
 	for i := range results {
-		// This deadline is the attempt's, and must not pass for the caller's.
+		// Replace the context error of the attempt's own timeout. The application would mistake it for the deadline of
+		// its own context.
 		if errors.Is(results[i].err, context.DeadlineExceeded) {
 			results[i].err = errNoReply
 		}
@@ -276,7 +285,7 @@ func (t *transport) run(s *server, batch []*request, isMixed bool) {
 	}
 }
 
-// giveBack ends the use of a connection. It needs t.mu.
+// giveBack counts a connection as free again, and uses it for any queued requests. The caller must hold t.mu.
 func (t *transport) giveBack(s *server, isMixed bool) {
 	s.borrowed--
 	if isMixed {
@@ -287,7 +296,8 @@ func (t *transport) giveBack(s *server, isMixed bool) {
 	}
 }
 
-// watchSilent looks for a new primary while a connection hangs, and moves the waiting requests there.
+// watchSilent runs while a connection hangs, until returned is closed. Once a second it triggers a lookup of the
+// primary and queues the waiting requests anew, so that they move to the new primary after a failover.
 func (t *transport) watchSilent(s *server, returned <-chan struct{}) {
 	ticker := time.NewTicker(lookupInterval)
 	defer ticker.Stop()
@@ -308,7 +318,8 @@ func (t *transport) watchSilent(s *server, returned <-chan struct{}) {
 	}
 }
 
-// observe records how an attempt ended. It needs t.mu.
+// observe updates the server's state after an attempt that ended with err, and triggers a lookup of the primary if err
+// suggests a failover. The caller must hold t.mu.
 func (t *transport) observe(s *server, err error) {
 	if needsLookup(err) {
 		s.failed = true

@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// A coordinator keeps the package's own connections to one server. Each quorum command blocks its connection, so each
-// has one request at a time. They are opened on demand, and closed when idle.
+// A coordinator manages the package's connections to one server that forwards requests to the quorum. A quorum command
+// blocks its connection, so each connection carries one request at a time. Connections are opened on demand, and closed
+// when idle.
 type coordinator struct {
 	dial                  dialer
 	next                  *coordinator
@@ -18,7 +19,7 @@ type coordinator struct {
 	replies, failedProbes atomic.Int64
 
 	mu    sync.Mutex
-	idle  []idleConnection // The oldest first.
+	idle  []idleConnection // Ordered from the longest idle to the most recently used.
 	timer *time.Timer
 }
 
@@ -27,8 +28,9 @@ type idleConnection struct {
 	expires time.Time
 }
 
-// enter waits for room for as long as other requests get replies, and returns nil if none has come within limit. Those
-// that fill the room of a silent coordinator may have far more time than this one.
+// enter waits until the request may use a connection, and returns the function that frees that slot. It returns nil if
+// ctx ends, or if the coordinator answers no request at all within limit. Without that check, a request could wait on
+// an unresponsive coordinator behind others that have much longer timeouts.
 func (c *coordinator) enter(ctx context.Context, p priority, limit time.Duration) (leave func()) {
 	admitted, leave := c.room.ask(p)
 	for replies := int64(-1); replies != c.replies.Load() && ctx.Err() == nil; {
@@ -46,7 +48,7 @@ func (c *coordinator) enter(ctx context.Context, p priority, limit time.Duration
 	return nil
 }
 
-// call sends a command once. When ctx ends it closes the connection, which ends the command on the coordinator.
+// call sends a command once. If ctx ends first, the connection is closed, which aborts the command on the coordinator.
 func (c *coordinator) call(ctx context.Context, request command) result {
 	conn, err := c.take(ctx)
 	if err != nil {
@@ -63,13 +65,16 @@ func (c *coordinator) call(ctx context.Context, request command) result {
 	}
 	if r.err == nil || isNil(r.err) || errorCode(r.err) == "NOQUORUM" {
 		c.put(conn)
-	} else { // An error reply may be to the handshake, after which go-redis closes the connection.
+	} else {
+		// Do not reuse the connection. The error may have come from the handshake, after which go-redis closes the
+		// socket.
 		conn.close()
 	}
 	return r
 }
 
-// take prefers the connection that was used last, so that the others can become idle.
+// take returns an idle connection, or opens a new one. It prefers the most recently used connection, so that surplus
+// ones stay idle and expire.
 func (c *coordinator) take(ctx context.Context) (connection, error) {
 	c.mu.Lock()
 	if last := len(c.idle) - 1; last >= 0 {
@@ -85,7 +90,8 @@ func (c *coordinator) take(ctx context.Context) (connection, error) {
 func (c *coordinator) put(conn connection) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.idle) == quorumConnections { // Those that have waited for a lock come here too.
+	// Connections used for BLOCK do not count towards the limit, so there can be more than the idle list may keep.
+	if len(c.idle) == quorumConnections {
 		conn.close()
 		return
 	}

@@ -6,30 +6,36 @@ import (
 	"time"
 )
 
-// Beyond this round trip, the switch to another goroutine and back costs too little to matter.
+// promptReply is the longest round trip at which requests are sent on the caller's goroutine. With slower replies,
+// saving two goroutine switches makes no noticeable difference.
 const promptReply = 5 * time.Millisecond
 
-// A directBatch is one request that found a free connection, or those that waited for one together. Its first caller
-// sends it.
+// A directBatch is a group of requests that are sent on a caller's goroutine. It has a single request if a connection
+// was free, and otherwise the requests that waited for a connection together. The caller that created the batch sends
+// it.
 type directBatch struct {
-	ctx     context.Context // Ends within the direct timeout after the first caller came.
+	ctx     context.Context // Expires at most directTimeout after the batch was created.
 	server  *server
-	results []result // Nil if the batch was not sent.
+	results []result // One result per command. Nil if the batch was not sent.
 
-	// Both are nil if a connection was free.
-	turn chan bool     // Gets whether another batch passes its connection on.
+	// turn and done are nil if the batch did not have to wait for a connection.
+	turn chan bool     // Receives true if another batch hands over its connection, and false if this batch must give up.
 	done chan struct{} // Closed when the results are final.
 
-	// The transport's mutex guards these while the batch is open.
+	// transport.mu guards the following fields while callers can still join the batch.
 	commands        []command
 	lacksConnection bool
 }
 
-// sendDirect tries a request on a caller's goroutine, which is twice as fast on a near server. It returns within the
-// direct timeout, and never while the request is still to be written: a withdrawal comes after it. Unless it is answered,
-// the caller sends it in the usual way, so the server must know a copy of it. result.sent tells whether it was tried.
+// sendDirect tries to send a request on a caller's goroutine, which is twice as fast if the server is close. It returns
+// within directTimeout. It never returns while the request could still be written, so a later withdrawal cannot be sent
+// before the request.
+//
+// If isAnswered is false, the caller must send the request again through the transport's queue, so the command must be
+// safe to repeat. result.sent is zero if sendDirect did not try to send it.
 func (s *session) sendDirect(c command) (_ result, isAnswered bool) {
-	// A timeout closes the connection, and with that the server would cut short the places of this process's waiters.
+	// Do not send directly while this process has waiters. A timeout would close the connection, and the server would
+	// then expire the queue entries that were made over that connection early.
 	if s.isQuorum() || s.transport.direct == nil || s.subscriber.hasWaiters() {
 		return result{}, false
 	}
@@ -48,7 +54,8 @@ func (s *session) sendDirect(c command) (_ result, isAnswered bool) {
 	return b.results[place], !needsRepeat(b.results[place])
 }
 
-// joinDirect puts a command into a batch, or returns nil if it has to go the usual way.
+// joinDirect adds a command to a direct batch, and returns the batch and the command's index in it. It returns a nil
+// batch if the command has to go through the transport's queue instead.
 func (t *transport) joinDirect(c command) (_ *directBatch, place int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -74,20 +81,21 @@ func (t *transport) joinDirect(c command) (_ *directBatch, place int) {
 	case s.direct > 0:
 		b.turn, b.done, b.lacksConnection = make(chan bool, 1), make(chan struct{}), true
 		s.openBatch = b
-	default: // The other requests may keep their connections for longer than a caller can wait.
+	default: // All connections carry queued requests, which may take longer than directTimeout.
 		return nil, 0
 	}
 	return b, 0
 }
 
-// directContext ends after the direct timeout, or a millisecond sooner: a timer for each request would cost two
-// callers a tenth of their rate. It needs none of a caller's values, since no hook sees it. It needs t.mu.
+// directContext returns a context that expires after directTimeout, or up to a millisecond sooner. Batches share the
+// context, because a timer per request would cost two concurrent callers a tenth of their throughput. No hook sees the
+// context, so it needs none of a caller's values. The caller must hold the transport's mutex.
 func (s *server) directContext() context.Context {
 	if s.directEnd != nil {
 		if end, _ := s.directEnd.Deadline(); time.Until(end) > directTimeout-time.Millisecond {
 			return s.directEnd
 		}
-		if s.direct == 0 { // No batch has it, and its timer would wake the process for nothing.
+		if s.direct == 0 { // No batch uses the old context, so stop its timer, which would wake the process for nothing.
 			s.stopDirectEnd()
 		}
 	}
@@ -95,7 +103,7 @@ func (s *server) directContext() context.Context {
 	return s.directEnd
 }
 
-// runDirect sends a batch, unless it gets no connection.
+// runDirect sends a batch on the calling goroutine. If the batch gets no connection, b.results stays nil.
 func (t *transport) runDirect(b *directBatch) {
 	s := b.server
 	if b.turn != nil {
@@ -103,7 +111,8 @@ func (t *transport) runDirect(b *directBatch) {
 		if !<-b.turn {
 			return
 		}
-		// It closes only now, so that the callers who had the connection could join with their next requests.
+		// Close the batch to new commands only now. That gives the callers who just used this connection a chance to
+		// add their next requests.
 		t.mu.Lock()
 		s.openBatch = nil
 		t.mu.Unlock()
@@ -126,8 +135,9 @@ func (t *transport) runDirect(b *directBatch) {
 	t.endDirect(s)
 }
 
-// endDirect passes a connection on to the batch that lacks one, or gives it back. After a slow reply, or if requests
-// are queued, that batch goes the usual way and so takes its turn by priority. It needs t.mu.
+// endDirect hands the connection of a finished batch to the batch that waits for one, or else frees the connection.
+// After a slow reply, or if requests are queued, the waiting batch does not get the connection. Its requests then go
+// through the transport's queue, where priorities apply. The caller must hold t.mu.
 func (t *transport) endDirect(s *server) {
 	if b := s.openBatch; b != nil && b.lacksConnection {
 		passesOn := s.isPrompt && !s.hasQueued()
@@ -142,7 +152,8 @@ func (t *transport) endDirect(s *server) {
 	t.giveBack(s, true)
 }
 
-// cancellationGraceLeft allows for a direct request that may have kept the caller from noticing its cancellation.
+// cancellationGraceLeft returns how long a cancelled call may still wait for its cleanup. That is less than
+// cancellationGrace just after a slow direct request, during which the caller could not notice the cancellation.
 func (r route) cancellationGraceLeft() time.Duration {
 	if r.isQuorum() {
 		return cancellationGrace

@@ -13,18 +13,19 @@ import (
 const (
 	keyCheckDelay  = 2 * time.Second
 	keyCheckPeriod = time.Minute
-	maxCheckedKeys = 100 // In each period.
+	maxCheckedKeys = 100 // The most keys that are checked in one keyCheckPeriod.
 )
 
-// A keyChecker warns when a lock has the name of the application's data. The server takes that key for another
-// library's lock, so the wait would look like a hang.
+// A keyChecker warns when a lock's name is also the key of application data. The server treats such a key as a lock
+// held by another library, so Acquire would seem to hang without a reason.
 type keyChecker struct {
 	transport  *transport
 	turn       semaphore
-	isDisabled atomic.Bool // The server does not permit LOCK.INFO.
+	isDisabled atomic.Bool // Set once the server has refused LOCK.INFO as forbidden or unknown.
 
-	mu        sync.Mutex
-	hasWarned map[string]bool // The keys checked in this period, and all keys with a warning.
+	mu sync.Mutex
+	// hasWarned maps the keys checked in this period to false, and every key that has caused a warning to true.
+	hasWarned map[string]bool
 	periodEnd time.Time
 }
 
@@ -32,7 +33,8 @@ func newKeyChecker(t *transport) *keyChecker {
 	return &keyChecker{transport: t, turn: make(semaphore, 1), hasWarned: map[string]bool{}}
 }
 
-// check sends one LOCK.INFO at most. It is only a diagnosis, so it ignores failures.
+// check inspects the key with at most one LOCK.INFO, and warns if the key is not the module's and never expires. The
+// check is only a diagnostic aid, so it ignores failures.
 func (c *keyChecker) check(ctx context.Context, key string) {
 	if ctx.Err() != nil || !c.admit(key) || !c.turn.take(ctx) {
 		return
@@ -49,7 +51,8 @@ func (c *keyChecker) check(ctx context.Context, key string) {
 	}
 }
 
-// admit reports whether the bounds allow a check of the key, and counts that check.
+// admit reports whether the key may be checked now, and if so records the check. It refuses a key that is already in
+// hasWarned, and any key once that map is full.
 func (c *keyChecker) admit(key string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -66,7 +69,7 @@ func (c *keyChecker) admit(key string) bool {
 
 func (c *keyChecker) warn(ctx context.Context, key string) {
 	c.mu.Lock()
-	isRepeat := c.hasWarned[key] // Checks of two periods can overlap.
+	isRepeat := c.hasWarned[key] // A check from the previous period may have warned about this key meanwhile.
 	c.hasWarned[key] = true
 	c.mu.Unlock()
 	if !isRepeat {

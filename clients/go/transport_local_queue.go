@@ -2,11 +2,12 @@ package redislock
 
 import "sync/atomic"
 
-// A localQueue has the callers that wait for one key. BLOCK takes a connection, so only the first of them asks.
+// A localQueue lines up the goroutines that wait for one key on a quorum. A blocking request occupies a connection, so
+// only the goroutine at the head of the queue sends requests.
 type localQueue struct {
 	head        semaphore
-	length      int         // Guarded by the quorum's mutex.
-	isContended atomic.Bool // A coordinator has refused the lock, and none has failed since.
+	length      int         // The number of goroutines in the queue. Guarded by quorum.mu.
+	isContended atomic.Bool // Whether a coordinator has answered that the lock is taken, with no failure since.
 }
 
 func (q *quorum) join(key string) *localQueue {

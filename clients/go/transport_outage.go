@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// An outage of a server or quorum is logged once, however many wait.
+// An outage makes sure that an unreachable server or quorum is logged only once, however many callers are waiting.
 type outage struct {
 	mu         sync.Mutex
 	lastReply  time.Time
@@ -21,7 +21,8 @@ func (o *outage) end() {
 	o.lastReply, o.isReported = time.Now(), false
 }
 
-// report logs why an attempt has failed, unless another has had a reply since it began.
+// report logs the cause of a failed attempt that started at began. It logs nothing if this outage is already reported,
+// or if another request has had a reply since began.
 func (o *outage) report(ctx context.Context, began time.Time, cause error) {
 	o.mu.Lock()
 	isNew := !o.isReported && o.lastReply.Before(began)

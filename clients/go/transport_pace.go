@@ -9,15 +9,16 @@ import (
 
 // A paceMonitor warns when the renewals for one server or quorum wait too long for a connection.
 //
-// Renewals also wait during an outage, which is no overload. So the monitor measures a wait in service time: each reply
-// adds the time since the previous reply, but at most twice the previous round trip. Service time follows the clock while
-// the connections are busy and replies keep coming, and an outage of any length adds only two round trips.
+// Renewals also wait during an outage, which must not cause this warning. The monitor therefore measures waits in
+// serviceTime, a clock that advances only when replies arrive. Each reply adds the time since the previous reply, but
+// at most twice the previous round trip. That clock keeps up with real time while the connections are busy and replies
+// keep coming, but an outage of any length adds only two round trips.
 type paceMonitor struct {
 	mu            sync.Mutex
 	serviceTime   time.Duration
 	lastReply     time.Time
 	lastRoundTrip time.Duration
-	silentUntil   time.Time // One TTL after the last late renewal. No further warning is logged before this time.
+	silentUntil   time.Time // Repeated warnings are suppressed until this time, one TTL after the last late renewal.
 }
 
 // observe records the result of a request that was sent at the given time. A transient error does not count as a reply.
@@ -32,9 +33,9 @@ func (m *paceMonitor) observe(sent time.Time, err error) {
 	m.lastReply, m.lastRoundTrip = now, now.Sub(sent)
 }
 
-// watch logs the warning if a renewal waits for a sixth of its ttl, which is half of the time between two renewals. Call
-// stop when the renewal gets a connection or gives up. A timer makes the check, because a renewal far back in the queue
-// may get no connection before its lease expires.
+// watch starts timing a renewal that waits for a connection. It logs the warning if the wait reaches ttl/6, which is
+// half of the renewal interval. Call stop when the renewal gets a connection or gives up. The check runs on a timer,
+// because a renewal far back in the queue may get no connection before its lease expires.
 func (m *paceMonitor) watch(ttl time.Duration) (stop func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -59,7 +60,8 @@ func (m *paceMonitor) watch(ttl time.Duration) (stop func()) {
 	}
 }
 
-// warn logs on another goroutine, so that a slow log handler delays no renewal. The caller must hold m.mu.
+// warn logs that renewals are falling behind, unless that was reported recently. It logs on another goroutine, so that
+// a slow log handler delays no renewal. The caller must hold m.mu.
 func (m *paceMonitor) warn(waited, ttl time.Duration) {
 	now := time.Now()
 	if now.After(m.silentUntil) {

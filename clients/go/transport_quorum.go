@@ -8,13 +8,14 @@ import (
 	"time"
 )
 
-// With a silent node, each probe takes the coordinator's whole node timeout. Those of many keys would use up the
-// connections.
+// probesAtOnce limits the concurrent probes per coordinator. If a node is unresponsive, each probe lasts for the
+// coordinator's whole node timeout, so the probes for many keys could otherwise occupy all connections.
 const probesAtOnce = 2
 
 var errStateUnknown = errors.New("redislock: NOQUORUM too few nodes answered")
 
-// A quorum knows which coordinator is in use, and who waits in this process.
+// A quorum sends requests to the current coordinator, and switches to the next one after a failure. It also has the
+// local queues of this process's waiters.
 type quorum struct {
 	coordinators []*coordinator
 	current      atomic.Pointer[coordinator]
@@ -38,11 +39,13 @@ func newQuorum(dialers []dialer) *quorum {
 	q.current.Store(q.coordinators[0])
 	release := func(ctx context.Context, c command) result { return q.send(ctx, releasing, attemptTimeout, 0, c) }
 	q.releaser = newReleaser(release)
-	q.stranded = &strandedVotes{send: release, ctx: q.releaser.ctx} // Stopping the releaser stops both.
+	// stranded shares the releaser's context, so stopping the releaser stops both.
+	q.stranded = &strandedVotes{send: release, ctx: q.releaser.ctx}
 	return q
 }
 
-// send waits for room, and makes one attempt on the current coordinator. For a renewal, ttl is that of its lock.
+// send waits for a free connection to the current coordinator, and sends the command once, with limit as its timeout.
+// ttl is used only for renewals, to warn if they wait too long.
 func (q *quorum) send(ctx context.Context, p priority, limit, ttl time.Duration, c command) result {
 	limit = min(max(limit, minQuorumTimeout), attemptTimeout)
 	stopWatching := func() {}
@@ -67,8 +70,8 @@ func (q *quorum) send(ctx context.Context, p priority, limit, ttl time.Duration,
 	}
 }
 
-// probe inspects a lock through one coordinator. A failure also fails the probes that wait behind it, which would
-// otherwise time out one after the other.
+// probe inspects a lock through the given coordinator. If a probe fails, the probes queued behind it fail at once,
+// rather than timing out one after the other.
 func (q *quorum) probe(ctx context.Context, to *coordinator, key string) (Info, error) {
 	failures := to.failedProbes.Load()
 	if !to.probes.take(ctx) {
@@ -102,7 +105,8 @@ func (q *quorum) sendTo(ctx context.Context, to *coordinator, limit time.Duratio
 	return r
 }
 
-// observe moves on from a coordinator that has failed, unless another request has done so or the caller has left.
+// observe switches to the next coordinator if the result r from c is a transient failure. It does not switch if another
+// request has already done so, or if the caller has cancelled ctx.
 func (q *quorum) observe(ctx context.Context, c *coordinator, r result) {
 	if r.err == nil || isNil(r.err) {
 		q.outage.end()
@@ -112,6 +116,6 @@ func (q *quorum) observe(ctx context.Context, c *coordinator, r result) {
 	}
 	q.current.CompareAndSwap(c, c.next)
 	if r.isUnanswered() {
-		c.closeIdle() // Its other connections are probably dead too.
+		c.closeIdle() // The other connections to this coordinator are probably dead too.
 	}
 }

@@ -8,22 +8,26 @@ import (
 )
 
 const (
-	repeatReleasesFor    = 2 * time.Minute // TCP's retransmissions can deliver a request long after a partition ends.
+	// Releases are repeated for this long, because TCP retransmissions can deliver a request long after a partition
+	// ends.
+	repeatReleasesFor    = 2 * time.Minute
 	maxRepeatedReleases  = 1024
 	releasesInFlight     = 8
 	minReleasePause      = 500 * time.Millisecond
 	releasePausePerEntry = 2 * time.Millisecond
 )
 
-// A releaser repeats the releases of abandoned attempts. A coordinator that returns from a partition may grant such an
-// attempt before it notices the closed connection, so no reply to a release is final.
+// A releaser keeps resending the releases of acquire attempts that got no reply. After a network partition, a
+// coordinator may still grant such an attempt before it notices that the connection is closed. So even a release that
+// got a reply has to be repeated.
 type releaser struct {
 	send func(context.Context, command) result
 	ctx  context.Context
 	stop context.CancelFunc
 
-	mu      sync.Mutex
-	entries []repeatedRelease // The oldest first. A round is scheduled or running unless this is empty.
+	mu sync.Mutex
+	// entries is ordered from oldest to newest. While it is not empty, runRound is scheduled or running.
+	entries []repeatedRelease
 }
 
 type repeatedRelease struct {
@@ -36,7 +40,8 @@ func newReleaser(send func(context.Context, command) result) *releaser {
 	return &releaser{send: send, ctx: ctx, stop: stop}
 }
 
-// add starts to repeat a release. Its owner must be unique to one attempt, or it could end a later hold.
+// add starts to repeat a release command. The command's owner must be unique to one attempt, or a repetition could
+// release a lock that was acquired later.
 func (r *releaser) add(release command) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -49,7 +54,7 @@ func (r *releaser) add(release command) {
 	}
 }
 
-// scheduleRound needs r.mu.
+// scheduleRound schedules runRound after a pause that grows with the number of entries. The caller must hold r.mu.
 func (r *releaser) scheduleRound() {
 	time.AfterFunc(max(minReleasePause, time.Duration(len(r.entries))*releasePausePerEntry), r.runRound)
 }

@@ -6,25 +6,27 @@ import (
 	"time"
 )
 
-// A retry repeats a request after transient errors, until its context or its limit ends.
+// A retry repeats a request after transient errors, until its context ends or the time in limit has passed.
 type retry struct {
 	route
 	priority priority
 	limit    time.Duration
-	// If set, the caller stops waiting after it. In the first round, each coordinator but the last gets only its share.
+	// patience, if not zero, is how long the caller waits for the result. On a quorum, the first attempt on each
+	// coordinator but the last gets only an equal share of that time, so that all of them can be tried.
 	patience time.Duration
 	build    func() command
 	pauses   backoff
-	note     func(error) // If set, it gets the error of each attempt that is repeated.
+	note     func(error) // If not nil, note is called with each transient error.
 
 	key      string
 	attempts int
 	cause    error
 	last     result
-	isRepeat bool // An attempt before the last may have taken effect, or still may.
+	isRepeat bool // Whether an earlier, failed attempt was sent, and so may have run or may still run.
 }
 
-// retry runs a retry on the caller's goroutine.
+// retry sends the command from build, and repeats it after transient errors for up to limit. It blocks until the result
+// is final.
 func (r route) retry(ctx context.Context, p priority, limit time.Duration, build func() command) (last result, isRepeat bool) {
 	limited, cancel := withRunningTimeout(ctx, 0, limit)
 	defer cancel()
@@ -35,7 +37,8 @@ func (r route) retry(ctx context.Context, p priority, limit time.Duration, build
 	return state.last, state.isRepeat
 }
 
-// start runs a retry in the background. No goroutine waits during a pause, which testing/synctest would take for a leak.
+// start runs the retry in the background, and calls done with the final result. Pauses use timers rather than a
+// sleeping goroutine, which testing/synctest would report as a leak.
 func (r *retry) start(ctx context.Context, done func(last result, isRepeat bool)) {
 	limited, cancel := withRunningTimeout(ctx, 0, r.limit)
 	var next func()
@@ -50,7 +53,7 @@ func (r *retry) start(ctx context.Context, done func(last result, isRepeat bool)
 	go next()
 }
 
-// step makes an attempt if there is time, and reports whether r.last is the outcome.
+// step makes one attempt unless the context limited has ended. It reports whether r.last is the final result.
 func (r *retry) step(ctx, limited context.Context) bool {
 	if limited.Err() == nil {
 		if r.last = r.send(limited); !isTransient(r.last.err) {

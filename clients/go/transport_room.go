@@ -5,14 +5,15 @@ import (
 	"sync"
 )
 
-// A room decides which request gets the next free connection to a coordinator.
+// A room limits the connections in use to one coordinator, and admits waiting requests in order of priority.
 type room struct {
 	mu      sync.Mutex
 	inUse   int
-	waiting [priorities]list.List // Of channels, each closed when its request is admitted.
+	waiting [priorities]list.List // Each element is a channel that is closed when its request is admitted.
 }
 
-// bound returns how many connections in use make a request wait.
+// bound returns the number of connections in use at which a request of this priority has to wait. Only renewals and
+// releases may use the reserved connections.
 func (p priority) bound() int {
 	if p <= releasing {
 		return quorumConnections
@@ -20,7 +21,8 @@ func (p priority) bound() int {
 	return quorumConnections - reservedConnections
 }
 
-// ask returns a channel that closes when the request may use a connection. Call leave once, admitted or not.
+// ask queues a request, and returns a channel that is closed when the request may use a connection. The caller must
+// call leave exactly once, whether or not the request was admitted.
 func (r *room) ask(p priority) (admitted <-chan struct{}, leave func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -40,7 +42,7 @@ func (r *room) ask(p priority) (admitted <-chan struct{}, leave func()) {
 	}
 }
 
-// admit needs r.mu.
+// admit admits waiting requests, most urgent first, while connections are free. The caller must hold r.mu.
 func (r *room) admit() {
 	for p := range priorities {
 		for queue := &r.waiting[p]; queue.Len() > 0 && r.inUse < p.bound(); r.inUse++ {

@@ -5,10 +5,12 @@ import (
 	"time"
 )
 
-// callTimeout limits the retries of calls that have neither a wait nor a lease.
+// callTimeout limits the retries of calls such as Inspect and Resume, which have no waiting time or lease to limit
+// them.
 const callTimeout = attemptTimeout + grace
 
-// A route hides from a held lock whether it is on a server or on a quorum. One of its fields is set.
+// A route sends a lock's requests either to a server or to a quorum, so that the lease code need not tell the two
+// apart. Exactly one of its fields is set.
 type route struct {
 	transport *transport
 	quorum    *quorum
@@ -23,7 +25,8 @@ func (r route) backoff() backoff {
 	return backoff{}
 }
 
-// attempt sends a command once. A coordinator gets a part of the available time, to leave some for the next one.
+// attempt sends a command once. On a quorum, the attempt times out after a quarter of the available time, to leave time
+// for the next coordinator.
 func (r route) attempt(ctx context.Context, p priority, available time.Duration, c command) result {
 	if r.isQuorum() {
 		return r.quorum.send(ctx, p, available/4, available, c)
@@ -31,7 +34,8 @@ func (r route) attempt(ctx context.Context, p priority, available time.Duration,
 	return r.transport.send(ctx, p, c)
 }
 
-// attemptRenewal is like attempt for the renewal of a held lock. It logs a warning if renewals are falling behind.
+// attemptRenewal sends a renewal once, like attempt. It also logs a warning if the renewal waits too long for a
+// connection.
 func (r route) attemptRenewal(ctx context.Context, ttl time.Duration, c command) result {
 	if r.isQuorum() {
 		return r.attempt(ctx, renewing, ttl, c)
@@ -39,7 +43,7 @@ func (r route) attemptRenewal(ctx context.Context, ttl time.Duration, c command)
 	return r.transport.sendRenewal(ctx, ttl, c)
 }
 
-// decodeRenewal returns the validity of a renewal, or 0 if the lock is lost.
+// decodeRenewal returns how long the renewed lease is valid according to the reply, or 0 if the lock is lost.
 func (r route) decodeRenewal(reply result, length time.Duration) (time.Duration, error) {
 	if validity, _ := reply.value.(int64); r.isQuorum() && validity > 0 {
 		return min(length, milliseconds(validity)), nil
@@ -50,7 +54,7 @@ func (r route) decodeRenewal(reply result, length time.Duration) (time.Duration,
 	return length, nil
 }
 
-// outage returns why the server of a key is out of reach, if that is known.
+// outage returns why the key's server cannot be reached. It returns nil if no reason is known, and always on a quorum.
 func (r route) outage(key string) error {
 	if r.transport == nil {
 		return nil

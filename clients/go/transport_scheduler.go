@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// A scheduler runs the jobs of all leases on one timer, and has no goroutine in between.
+// A scheduler runs the timed jobs of all leases from a single timer. It keeps no goroutine running between jobs.
 type scheduler struct {
 	mu    sync.Mutex
 	jobs  jobHeap
@@ -14,10 +14,10 @@ type scheduler struct {
 }
 
 type job struct {
-	run      func() // Must not block.
+	run      func() // run must not block, because all due jobs run on one goroutine.
 	due      time.Time
-	slack    time.Duration // How much earlier it may run, together with another job.
-	position int           // In the heap, from 1. Zero: not scheduled.
+	slack    time.Duration // How much earlier than due the job may run, so that it can run together with other jobs.
+	position int           // The job's index in the heap plus one, or zero if the job is not scheduled.
 }
 
 // schedule sets or changes when a job runs next.
@@ -55,7 +55,7 @@ func (s *scheduler) runDue() {
 	}
 }
 
-// setTimer needs s.mu.
+// setTimer sets the timer for the earliest job, or stops it if there are no jobs. The caller must hold s.mu.
 func (s *scheduler) setTimer() {
 	switch {
 	case len(s.jobs) == 0:
@@ -67,7 +67,7 @@ func (s *scheduler) setTimer() {
 	}
 }
 
-// jobHeap implements [heap.Interface], with the next job first.
+// jobHeap implements [heap.Interface], with the earliest job at index 0.
 type jobHeap []*job
 
 func (h jobHeap) Len() int           { return len(h) }

@@ -2,10 +2,10 @@ package redislock
 
 import "context"
 
-// A semaphore admits as many as its capacity, in order of arrival.
+// A semaphore admits as many goroutines as the channel's capacity, in order of arrival.
 type semaphore chan struct{}
 
-// take reports false if ctx ends first.
+// take waits for a free slot. It reports false if ctx ends first.
 func (s semaphore) take(ctx context.Context) bool {
 	if ctx.Err() != nil {
 		return false

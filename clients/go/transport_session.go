@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// A session has what all locks of one Redis client or quorum share.
+// A session holds the state that is shared by all locks of one Redis client or quorum.
 type session struct {
 	route
 	subscriber     *subscriber  // Nil over a quorum.
 	keyChecker     *keyChecker  // Nil over a quorum.
-	memory         memoryServer // Nil for a real server.
+	memory         memoryServer // The MemoryServer of a test, or nil for a real server.
 	scheduler      scheduler
 	ttlLimit       ttlLimit
 	hasLoggedQuiet atomic.Bool
-	users          int // Guarded by sessionsMu.
+	users          int // The number of Locks that share this session. Guarded by sessionsMu.
 }
 
 func newSession(adapter adapter) *session {
@@ -28,7 +28,8 @@ func newSession(adapter adapter) *session {
 	return s
 }
 
-// closeIdle closes the package's own connections that nobody needs now.
+// closeIdle closes the connections that the package opened itself and is not using: an idle subscription, or the idle
+// connections to coordinators.
 func (s *session) closeIdle() {
 	if !s.isQuorum() {
 		s.subscriber.stopIfIdle()

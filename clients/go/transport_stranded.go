@@ -6,18 +6,19 @@ import (
 	"time"
 )
 
-// strandedVotes releases the attempts that ended in NOQUORUM. Their coordinator may have lost the nodes after they
-// voted, and then cannot undo the votes. In an outage every attempt ends like that, so only one release is in flight,
-// and a failure causes a pause.
+// strandedVotes releases the acquire attempts that failed with NOQUORUM. Some nodes may have granted such an attempt
+// before the coordinator lost contact with them, and the coordinator cannot undo those votes. During an outage every
+// attempt fails this way, so the releases are sent one at a time, with a pause after each failure.
 type strandedVotes struct {
 	send func(context.Context, command) result
 	ctx  context.Context
 
 	mu      sync.Mutex
-	entries []repeatedRelease // A goroutine works on the first, unless this is empty.
+	entries []repeatedRelease // While entries is not empty, a goroutine is sending entries[0].
 }
 
-// add ignores the attempt if the list is full, since the first attempts of an outage have the votes.
+// add queues the release of an attempt. If the queue is full, the new attempt is dropped, because the attempts from the
+// start of an outage are the ones that reached the nodes.
 func (s *strandedVotes) add(h holder) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -40,7 +41,8 @@ func (s *strandedVotes) run(entry repeatedRelease) {
 	}
 }
 
-// advance removes the first entry, and returns the next. A failure may be due to the key, so that entry goes last.
+// advance removes the first entry, and returns the next one. A failed entry moves to the end of the queue, so that a
+// failure specific to its key does not block the others.
 func (s *strandedVotes) advance(hasFailed bool) (next repeatedRelease, hasNext bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -12,24 +12,25 @@ import (
 	"time"
 )
 
-// A listener gets the notifications for one id.
+// A listener receives the Pub/Sub notifications for one acquisition's request id.
 type listener struct {
 	wakeUp chan struct{}
-	notice atomic.Pointer[notice] // The grant in the last message.
+	notice atomic.Pointer[notice] // The grant in the latest notification, or nil if it had none.
 }
 
 func newListener() *listener { return &listener{wakeUp: make(chan struct{}, 1)} }
 
-// A subscriber hands the notifications of one channel to the acquisitions that they name.
+// A subscriber receives the notifications on this session's Pub/Sub channel, and passes each one to the acquisition
+// whose request id it contains.
 type subscriber struct {
 	adapter   adapter
 	channel   string
-	isPolling atomic.Bool // From a failure to subscribe until the next success.
+	isPolling atomic.Bool // True from a failure to subscribe until the next success. Waiters poll meanwhile.
 
 	mu           sync.Mutex
 	listeners    map[string]*listener
 	waiters      int
-	cancel       context.CancelFunc // Ends the subscriptions. Nil if there are none.
+	cancel       context.CancelFunc // Ends the subscriptions. Nil while the subscriber is stopped.
 	idle         *time.Timer
 	refusedUntil time.Time
 }
@@ -38,8 +39,9 @@ func newSubscriber(adapter adapter) *subscriber {
 	return &subscriber{adapter: adapter, channel: "redis-lock:" + randomID() + grantSuffix, listeners: map[string]*listener{}}
 }
 
-// notifyChannel returns the channel for NOTIFY. A waiter that polls would not hear that its place was cut short, so it
-// does not opt in.
+// notifyChannel returns the channel name for the NOTIFY option. While waiters poll, it omits grantSuffix. With the
+// suffix, the server may expire a queue entry early and announce that by a notification, which a polling waiter would
+// miss.
 func (s *subscriber) notifyChannel() string {
 	if s.isPolling.Load() {
 		return strings.TrimSuffix(s.channel, grantSuffix)
@@ -47,7 +49,8 @@ func (s *subscriber) notifyChannel() string {
 	return s.channel
 }
 
-// listen must precede the request, because a notification can overtake the reply.
+// listen registers l for the notifications about id. Call it before sending the request, because a notification can
+// arrive before the reply.
 func (s *subscriber) listen(id string, l *listener) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -72,7 +75,8 @@ func (s *subscriber) hasWaiters() bool {
 	return s.waiters > 0
 }
 
-// addWaiter subscribes in the background, and keeps the subscription until removeWaiter.
+// addWaiter counts a waiting acquisition, and subscribes in the background if necessary. The subscription stays open at
+// least until the matching removeWaiter.
 func (s *subscriber) addWaiter() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -103,7 +107,7 @@ func (s *subscriber) stopIfIdle() {
 	}
 }
 
-// restart moves the subscription to the current primary.
+// restart closes the subscriptions and, if any acquisition is waiting, subscribes again on the current primary.
 func (s *subscriber) restart() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -113,7 +117,7 @@ func (s *subscriber) restart() {
 	}
 }
 
-// start needs s.mu.
+// start subscribes in the background, on each server that needs a subscription. The caller must hold s.mu.
 func (s *subscriber) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel = cancel
@@ -122,7 +126,7 @@ func (s *subscriber) start() {
 	}
 }
 
-// stop needs s.mu.
+// stop closes all subscriptions. The caller must hold s.mu.
 func (s *subscriber) stop() {
 	if s.cancel != nil {
 		s.cancel()
@@ -130,7 +134,8 @@ func (s *subscriber) stop() {
 	}
 }
 
-// run subscribes after a pause, and again after each failure while somebody waits.
+// run maintains the subscription on one server. It subscribes after the given pause, and again after each failure for
+// as long as any acquisition is waiting.
 func (s *subscriber) run(ctx context.Context, subscribe publisher, pause time.Duration) {
 	var pauses backoff
 	for sleep(ctx, pause, nil) {
@@ -144,7 +149,8 @@ func (s *subscriber) run(ctx context.Context, subscribe publisher, pause time.Du
 		case ctx.Err() != nil:
 			return
 		case isClientClosed(err):
-			// The waiters' next request fails, unless only the client of one node or shard was closed.
+			// Wake the waiters, so that their next request fails with the closed client's error. If only the client of
+			// one node or shard was closed, they keep waiting, so subscribe again after a pause.
 			s.wakeAll()
 			if sleep(ctx, maxBackoff, nil) {
 				s.restart()
@@ -157,7 +163,8 @@ func (s *subscriber) run(ctx context.Context, subscribe publisher, pause time.Du
 	}
 }
 
-// fallBack logs a failure to subscribe, and returns for how long a refusal rules out another attempt.
+// fallBack switches the waiters to polling after a failure to subscribe, and logs that once. It returns how long to
+// wait before subscribing again, which is positive only after the server has refused the subscription.
 func (s *subscriber) fallBack(err error) time.Duration {
 	s.mu.Lock()
 	if !isTransient(err) {
@@ -166,13 +173,13 @@ func (s *subscriber) fallBack(err error) time.Duration {
 	pause := time.Until(s.refusedUntil)
 	s.mu.Unlock()
 	if !s.isPolling.Swap(true) {
-		s.wakeAll() // The waiters have to name the other channel.
+		s.wakeAll() // The waiters must repeat their requests with the channel name that lacks grantSuffix.
 		slog.Warn(fmt.Sprintf("redislock: cannot subscribe, falling back to polling: %v", err))
 	}
 	return pause
 }
 
-// receive passes notifications on until the connection breaks or ignores a PING.
+// receive subscribes, and delivers notifications until the connection breaks or a PING gets no reply.
 func (s *subscriber) receive(ctx context.Context, subscribe publisher) (isSubscribed bool, err error) {
 	subscription, err := subscribe(ctx, s.channel)
 	if err != nil {
@@ -186,7 +193,8 @@ func (s *subscriber) receive(ctx context.Context, subscribe publisher) (isSubscr
 	for {
 		event, err := subscription.receive(ctx)
 		switch {
-		case err == nil, isSubscribed && errorCode(err) != "": // A refused PING is a sign of life too.
+		case err == nil, isSubscribed && errorCode(err) != "":
+			// Any reply shows that the connection is alive, even an error reply to PING.
 			expectsReply = false
 		case errors.Is(err, os.ErrDeadlineExceeded) && !expectsReply:
 			if err := subscription.ping(ctx); err != nil {
@@ -205,7 +213,7 @@ func (s *subscriber) receive(ctx context.Context, subscribe publisher) (isSubscr
 			}
 			isSubscribed = true
 			s.isPolling.Store(false)
-			s.wakeAll() // Earlier notifications may be lost.
+			s.wakeAll() // Notifications sent before the subscription were missed, so the waiters must ask again.
 		}
 	}
 }

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// A backoff yields growing pauses. Its zero value starts with the shortest.
+// A backoff returns exponentially growing pauses with random jitter. The zero value starts with the shortest pause.
 type backoff struct {
 	pause        time.Duration
-	alternatives int // How many more servers are tried before each pause.
+	alternatives int // The number of other coordinators to try, without a pause, before each pause.
 	tried        int
 }
 
-// untried returns how many servers are left before the next pause.
+// untried returns how many coordinators, including the current one, are left to try before the next pause.
 func (b *backoff) untried() int { return b.alternatives - b.tried + 1 }
 
 func (b *backoff) next() time.Duration {
@@ -26,7 +26,7 @@ func (b *backoff) next() time.Duration {
 	return b.pause/2 + mathrand.N(b.pause/2)
 }
 
-// A rateLimit allows something once per lookup interval.
+// A rateLimit allows an action at most once per lookupInterval.
 type rateLimit struct{ last time.Time }
 
 func (r *rateLimit) allow() bool {
@@ -37,7 +37,7 @@ func (r *rateLimit) allow() bool {
 	return true
 }
 
-// sleep waits for a time or a wake-up, and reports whether ctx is still alive.
+// sleep waits until duration has passed, wakeUp is ready or ctx ends. It reports false if ctx has ended.
 func sleep(ctx context.Context, duration time.Duration, wakeUp <-chan struct{}) bool {
 	timer := time.NewTimer(duration)
 	defer timer.Stop()
@@ -49,8 +49,9 @@ func sleep(ctx context.Context, duration time.Duration, wakeUp <-chan struct{}) 
 	return ctx.Err() == nil
 }
 
-// withRunningTimeout ends a context after delay and then limit. Time in which the process was stopped or throttled
-// counts towards limit only up to a slice, so that a reply that has arrived meanwhile is still read.
+// withRunningTimeout returns a context that is cancelled after delay + limit, where limit counts mainly the time in
+// which the process was running. It counts limit down in slices of 100 ms, and a pause or throttling of the process
+// uses up at most one slice. A reply that arrived during such a pause can therefore still be read.
 func withRunningTimeout(ctx context.Context, delay, limit time.Duration) (context.Context, context.CancelFunc) {
 	const slice, timerLag = 100 * time.Millisecond, 25 * time.Millisecond
 	ctx, cancel := context.WithCancel(ctx)
@@ -58,7 +59,9 @@ func withRunningTimeout(ctx context.Context, delay, limit time.Duration) (contex
 	due := time.Now().Add(delay + step)
 	var endSlice func()
 	endSlice = func() {
-		if lag := time.Since(due); lag > timerLag { // A late last slice is repeated, each time shorter.
+		// The timer fired late, so the process was paused. Count at most half of the remaining time, to leave time for
+		// reading a reply, but at least timerLag, so that the countdown always ends.
+		if lag := time.Since(due); lag > timerLag {
 			limit -= max(min(step, limit/2), timerLag)
 		} else {
 			limit -= step + lag

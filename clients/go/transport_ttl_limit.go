@@ -5,15 +5,15 @@ import (
 	"time"
 )
 
-// A ttlLimit is the longest lease that the server allows, as its refusals tell. It is remembered so that a free lock
-// takes one request, and forgotten in case the limit was raised.
+// A ttlLimit caches the server's maximum TTL, as learned from its error replies. With the cached value, acquiring a
+// free lock takes one request instead of two. The value expires, in case an operator has raised the maximum.
 type ttlLimit struct {
 	mu      sync.Mutex
 	limit   time.Duration
 	expires time.Time
 }
 
-// firstTTL returns the ttl for a first request.
+// firstTTL returns the TTL for an acquisition's first request: h.ttl, lowered to the cached maximum if h allows that.
 func (l *ttlLimit) firstTTL(h holder) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -23,7 +23,8 @@ func (l *ttlLimit) firstTTL(h holder) time.Duration {
 	return h.ttl
 }
 
-// follow shortens a ttl that follows the limit, if err refused it as too long. It reports whether to ask again.
+// follow lowers h.ttl to the server's maximum and caches that maximum, if err rejected the TTL as too long and h allows
+// a shorter one. It reports whether the request should be sent again.
 func (l *ttlLimit) follow(err error, h *holder) bool {
 	limit := allowedTTL(err, *h)
 	if !h.followsLimit || limit == 0 || limit < h.minHold || limit >= h.ttl {

@@ -17,7 +17,7 @@ const maxKeep = time.Minute
 // maxPermits is the most permits that the server grants to one request.
 const maxPermits = 1000
 
-// An errorReply is what go-redis makes of an error from the server.
+// An errorReply implements redis.Error, so that it looks like an error reply from a real server.
 type errorReply string
 
 func (e errorReply) Error() string { return string(e) }
@@ -27,7 +27,7 @@ func unsupported(what string) error {
 	return errorReply(fmt.Sprintf("ERR MemoryServer only keeps locks, and does not support %s: use a real server", what))
 }
 
-// A command answers one request of package redislock.
+// A command implements one of the LOCK.* commands that package redislock sends.
 type command struct {
 	arity int // How many arguments precede the options.
 	run   func(t *table, args []string, o options) (any, error)
@@ -70,13 +70,13 @@ func execute(t *table, c *command, request []any) (any, error) {
 	return c.run(t, words, o)
 }
 
-// number returns 0 for an option that is missing.
+// number parses an integer argument. It returns 0 if the argument is missing or is not a number.
 func number(word string) int64 {
 	n, _ := strconv.ParseInt(word, 10, 64)
 	return n
 }
 
-// duration cuts a time to a century, which a time.Duration can hold.
+// duration parses a number of milliseconds. It caps the result at a century, so that it fits in a time.Duration.
 func duration(word string) time.Duration {
 	return time.Duration(min(number(word), (100*365*24*time.Hour).Milliseconds())) * time.Millisecond
 }
@@ -136,7 +136,8 @@ func release(t *table, args []string, o options) (any, error) {
 	return changeHold(t, args, o, t.release), nil
 }
 
-// changeHold returns 1 if the owner has the hold, 0 if only others hold the lock, and -1 if it is free.
+// changeHold applies change to the owner's hold and returns 1. If the owner and token match no hold, it returns 0 for a
+// held lock and -1 for a free one.
 func changeHold(t *table, args []string, o options, change func(*hold)) int64 {
 	l := t.locks[args[0]]
 	if l == nil {

@@ -1,7 +1,8 @@
-// Package redislocktest keeps locks in memory, so that code that locks can be tested without a server.
+// Package redislocktest provides an in-memory lock server, for testing code that uses package redislock without Redis.
 package redislocktest
 
-// This package must not import redislock, whose path depends on how an application has added the module.
+// This package must not import redislock, because that import path depends on the name under which the application has
+// added the module.
 
 import (
 	"context"
@@ -17,8 +18,8 @@ import (
 
 var errUnreachable = fmt.Errorf("MemoryServer is set to be unreachable: %w", syscall.ECONNREFUSED)
 
-// A MemoryServer takes the place of the client in redislock.New. It refuses guarded writes and all commands that are
-// not for locks. It is safe for concurrent use, and needs no closing.
+// A MemoryServer keeps locks in memory. Pass it to redislock.New in place of a Redis client. It rejects guarded writes
+// and all ordinary Redis commands. It is safe for concurrent use, and need not be closed.
 //
 // With testing/synctest, create it inside the bubble.
 type MemoryServer struct {
@@ -28,7 +29,7 @@ type MemoryServer struct {
 	mu            sync.Mutex
 	table         *table
 	isUnreachable bool
-	listeners     map[string]func(message string) // By channel.
+	listeners     map[string]func(message string) // The callbacks from OnLockMessage, by channel name.
 	timer         *time.Timer
 }
 
@@ -40,7 +41,8 @@ func NewMemoryServer() *MemoryServer {
 	return s
 }
 
-// Occupy makes somebody else hold a key exclusively, until [MemoryServer.Revoke]. It fails if the key is held.
+// Occupy simulates another process that holds the key exclusively, until [MemoryServer.Revoke] is called. It returns an
+// error if the key is already held.
 func (s *MemoryServer) Occupy(key string) error {
 	defer s.enter()()
 	if !s.table.occupy(key) {
@@ -49,8 +51,8 @@ func (s *MemoryServer) Occupy(key string) error {
 	return nil
 }
 
-// Revoke ends every hold on a key, and the next waiter gets it. The holders know of their loss when Revoke returns. It
-// fails if nobody holds the key.
+// Revoke takes the lock away from all its holders, and grants it to the next waiter. By the time Revoke returns, the
+// holders' contexts are cancelled. It returns an error if the key is not held.
 func (s *MemoryServer) Revoke(key string) error {
 	defer s.enter()()
 	if !s.table.revoke(key) {
@@ -59,7 +61,8 @@ func (s *MemoryServer) Revoke(key string) error {
 	return nil
 }
 
-// SetReachable(false) makes every request fail as with a refused connection, so that leases expire.
+// SetReachable simulates an outage. While reachable is false, every request fails with "connection refused", so leases
+// are not renewed and expire.
 func (s *MemoryServer) SetReachable(reachable bool) {
 	defer s.enter()()
 	s.isUnreachable = !reachable
@@ -76,19 +79,20 @@ func (s *MemoryServer) HeldKeys() []string {
 	return keys
 }
 
-// AddHook adds a hook of go-redis, which sees commands before the server does. Call it before the first lock.
+// AddHook adds a go-redis hook, which sees each command before the server does. Call it before acquiring any lock.
 func (s *MemoryServer) AddHook(hook redis.Hook) {
 	s.hooks = append(s.hooks, hook)
 	s.UniversalClient = s.newClient()
 }
 
-// OnLockMessage is how package redislock subscribes. Tests have no use for it.
+// OnLockMessage registers a callback for notifications to waiters. It is meant for package redislock, not for tests.
 func (s *MemoryServer) OnLockMessage(channel string, deliver func(message string)) {
 	defer s.enter()()
 	s.listeners[channel] = deliver
 }
 
-// OnLockRevoked is how package redislock learns of [MemoryServer.Revoke]. Tests have no use for it.
+// OnLockRevoked registers a callback for when [MemoryServer.Revoke] ends the hold with this token. It is meant for
+// package redislock, not for tests.
 func (s *MemoryServer) OnLockRevoked(token int64, tell func()) {
 	defer s.enter()()
 	if h := s.table.holds[token]; h != nil {
@@ -98,7 +102,7 @@ func (s *MemoryServer) OnLockRevoked(token int64, tell func()) {
 	}
 }
 
-// enter gives access to the table, as it is at this time, until leave.
+// enter locks s.mu and expires the holds and waiters that are overdue. The returned function unlocks s.mu.
 func (s *MemoryServer) enter() (leave func()) {
 	s.mu.Lock()
 	s.table.advance(time.Now())
@@ -107,7 +111,7 @@ func (s *MemoryServer) enter() (leave func()) {
 		if s.timer != nil {
 			s.timer.Stop()
 		}
-		// Waiters get a lock whose lease expires, though nobody sends a request.
+		// Set a timer for the next expiry, so that a waiter gets an expired lock even if no request arrives.
 		if s.table.hasWaiters() {
 			s.timer = time.AfterFunc(time.Until(s.table.nextExpiry), func() { s.enter()() })
 		}
@@ -137,9 +141,11 @@ func (s *MemoryServer) process(_ context.Context, cmd redis.Cmder) error {
 	return cmd.Err()
 }
 
-// newClient returns a client whose last hook answers everything, so that it never opens a connection.
+// newClient returns a go-redis client whose last hook answers every command, so that the client never opens a
+// connection.
 func (s *MemoryServer) newClient() *redis.Client {
-	// go-redis would look up a host name, which takes time and is fatal in a second bubble of synctest.
+	// Use an IP address, because go-redis would resolve a host name. That is slow, and crashes the test when it happens
+	// in a second testing/synctest bubble.
 	client := redis.NewClient(&redis.Options{Addr: "127.0.0.1:0", Protocol: 2})
 	for _, hook := range s.hooks {
 		client.AddHook(hook)

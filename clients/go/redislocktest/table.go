@@ -5,25 +5,25 @@ import (
 	"time"
 )
 
-// A request asks for a lock. In a queue, it is a waiter's place.
+// A request is a parsed LOCK.ACQUIRE. While it waits, it is also the entry in the lock's queue.
 type request struct {
 	key, owner, id, channel string
-	ttl, keep               time.Duration // A keep of 0 asks for no place.
+	ttl, keep               time.Duration // If keep is 0, the request does not join the queue.
 	isShared                bool
-	limit                   int64 // Zero: none.
-	permits                 int64 // How much of the limit the request takes.
-	isLast                  bool  // It gives up the place.
+	limit                   int64 // The semaphore's limit, or zero if there is none.
+	permits                 int64 // The number of permits that the request takes.
+	isLast                  bool  // Whether the request has QUEUE 0, which removes it from the queue.
 	expires                 time.Time
 }
 
-// A hold is a request that was granted. It never expires if that time is zero.
+// A hold is a request that was granted. If its expires field is zero, the hold never expires.
 type hold struct {
 	request
 	token    int64
 	onRevoke []func()
 }
 
-// A lock is in the table while somebody holds it.
+// A lock has the holders and waiters of one key. It is removed from the table when it has no holder.
 type lock struct {
 	holds []*hold
 	queue []*request
@@ -58,8 +58,9 @@ func (l *lock) placesOf(owner string) (count int) {
 	return count
 }
 
-// needsAllHolders reports whether a request, in the queue or about to join it, waits until every holder has left. A
-// wait for a permit can end with any of them, so the server takes it for part of no cycle.
+// needsAllHolders reports whether a queued or new request has to wait until every current holder has released the lock.
+// Only such requests count in deadlock detection. As on the real server, a wait for a semaphore's permit does not
+// count, because any holder's release may end it.
 func (l *lock) needsAllHolders(r *request) bool {
 	ahead := l.queue
 	if place := slices.Index(l.queue, r); place >= 0 {
@@ -82,16 +83,17 @@ const (
 	queueFull
 )
 
-// A table says what locks mean. It reads no clock: advance tells it the time.
+// A table implements the rules of locking for all keys. It never reads the clock, but gets the current time through
+// advance.
 type table struct {
 	publish    func(channel, message string)
 	now        time.Time
-	nextExpiry time.Time // No hold or place expires before it. Zero if none will.
+	nextExpiry time.Time // No hold or queue entry expires before this time. Zero if nothing will expire.
 	lastToken  int64
 	locks      map[string]*lock
-	holds      map[int64]*hold // By token.
+	holds      map[int64]*hold // All current holds, by token.
 	contended  map[*lock]bool  // The locks that have waiters.
-	withdrawn  map[string]bool // By id, since a withdrawal can overtake its request.
+	withdrawn  map[string]bool // The ids of withdrawn requests, kept because a withdrawal can arrive before its request.
 }
 
 func newTable(publish func(channel, message string)) *table {
@@ -103,7 +105,7 @@ func newTable(publish func(channel, message string)) *table {
 
 func (t *table) hasWaiters() bool { return len(t.contended) > 0 }
 
-// advance ends the holds and places that have expired.
+// advance sets the table's time, and removes the holds and queue entries that have expired.
 func (t *table) advance(now time.Time) {
 	if t.now = now; t.nextExpiry.IsZero() || now.Before(t.nextExpiry) {
 		return
@@ -115,7 +117,7 @@ func (t *table) advance(now time.Time) {
 	}
 }
 
-// hasExpired also notes an expiry that is still to come.
+// hasExpired reports whether r has expired. If r expires in the future, hasExpired also updates t.nextExpiry.
 func (t *table) hasExpired(r *request) bool {
 	if r.expires.After(t.now) {
 		t.expireAfter(&r.expires, r.expires.Sub(t.now))
@@ -169,7 +171,8 @@ func (t *table) acquire(r *request) (token int64, _ outcome) {
 	return h.token, granted
 }
 
-// waitsFor reports whether a request waits for an owner, directly or through other waiters.
+// waitsFor reports whether r would wait for a lock that owner holds, either directly or through a chain of holders that
+// are waiting themselves.
 func (t *table) waitsFor(r *request, owner string, seen map[*lock]bool) bool {
 	l := t.locks[r.key]
 	if seen[l] || !l.needsAllHolders(r) {
@@ -231,7 +234,8 @@ func (t *table) endHolds(key string, ends func(*hold) bool) {
 	t.serve(key)
 }
 
-// serve grants a lock to the waiters whose turn it is. Until they ask again, they have it for the rest of their keep.
+// serve grants the lock to the waiters at the front of the queue, as far as it is available, and notifies them. Such a
+// grant keeps the expiry of its queue entry until the waiter repeats its request.
 func (t *table) serve(key string) {
 	l := t.locks[key]
 	for ; len(l.queue) > 0 && l.admits(l.queue[0]); l.queue = l.queue[1:] {
