@@ -9,7 +9,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A version of go-redis that moves its hooks would otherwise lose pipelining unnoticed.
+// If a new version of go-redis stores its hooks differently, the package assumes that every client has hooks and stops
+// pipelining. This test makes that visible.
 func TestPlainClientsAreKnownToHaveNoHooks(t *testing.T) {
 	for _, client := range []redis.UniversalClient{
 		redis.NewClient(&redis.Options{Network: "unix", Addr: t.TempDir()}),

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// The outer lease expires while its timer is far away, as after a pause of the process.
+// The outer lock's lease expires without its timer firing, as after a pause of the process. Every way of checking the
+// lock must still notice the loss.
 func TestEveryCheckReadsTheClock(t *testing.T) {
 	for name, isLost := range map[string]func(outer, inner *Lock) bool{
 		"Held":        func(l, _ *Lock) bool { return !l.Held() },

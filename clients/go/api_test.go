@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// A line of api.txt is a promise: add lines, and neither change nor remove one.
+// api.txt lists the public API, which must stay compatible. Add lines to it, but never change or remove one.
 func TestThePublicAPIIsThatOnFile(t *testing.T) {
 	text, err := os.ReadFile("api.txt")
 	if err != nil {

@@ -11,7 +11,8 @@ import (
 	"testing"
 )
 
-// The name of each file begins with its layer. A layer uses only itself and those before it.
+// Each source file's name begins with its layer. A layer may use only its own names and those of earlier layers in this
+// list.
 var layers = []string{"protocol", "adapter", "transport", "lease", "acquire", "api"}
 
 func layerOf(file string) int {
@@ -19,7 +20,7 @@ func layerOf(file string) int {
 	return slices.Index(layers, name)
 }
 
-// parseSource returns the files that ship.
+// parseSource parses the Go files in a folder, except for the tests.
 func parseSource(t *testing.T, folder string) (*token.FileSet, []*ast.File) {
 	names, _ := filepath.Glob(filepath.Join(folder, "*.go"))
 	positions := token.NewFileSet()
@@ -47,7 +48,7 @@ func TestEachLayerUsesOnlyThoseBelow(t *testing.T) {
 			t.Errorf("%s must begin with one of %v", name, layers)
 		}
 	}
-	// The package's own names resolve without its imports, whose absence causes all the errors.
+	// Type-check without an importer, and ignore the errors that this causes. The package's own names still resolve.
 	info := types.Info{Uses: map[*ast.Ident]types.Object{}}
 	(&types.Config{Error: func(error) {}}).Check("redislock", positions, files, &info)
 	for use, object := range info.Uses {
@@ -59,7 +60,8 @@ func TestEachLayerUsesOnlyThoseBelow(t *testing.T) {
 }
 
 func TestOnlyAdaptersKnowGoRedis(t *testing.T) {
-	// What callers pass in and get back.
+	// These go-redis names may be used outside the adapter layer, because they are the API's parameters, results and
+	// errors.
 	allowed := map[string][]string{
 		"api":      {"UniversalClient", "Options", "Cmd", "NewCmdResult"},
 		"protocol": {"Error", "Nil", "ErrClosed"},

@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// An oldModule is 5 ms away, and refuses renewals above its limit without naming that.
+// An oldModule simulates an older module with a round trip of 5 ms. It refuses renewals above its maximum TTL, without
+// stating that maximum in the error.
 type oldModule struct {
 	scriptedServer
 	limit    time.Duration
@@ -37,7 +38,8 @@ func TestRenewalsPauseWhileTheMinimumHoldExceedsAnUnnamedLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
-		// The hold is too long for 11 s at most, and the pauses grow to 0.5 s at least.
+		// The remaining minimum hold exceeds the server's limit for at most 11 s, and the pauses between retries grow
+		// to at least 0.5 s. More refusals would mean a busy loop.
 		if refusals := module.refusals.Load(); refusals < 2 || refusals > 30 {
 			t.Error("refused renewals:", refusals)
 		}
@@ -47,7 +49,8 @@ func TestRenewalsPauseWhileTheMinimumHoldExceedsAnUnnamedLimit(t *testing.T) {
 	})
 }
 
-// A resendingClient writes the first renewal so many times, as go-redis does when it retries. Later renewals fail.
+// A resendingClient simulates go-redis's automatic retries by serializing the first renewal as often as writes says.
+// The second renewal succeeds, and later ones fail.
 type resendingClient struct {
 	scriptedServer
 	writes   int
@@ -63,7 +66,7 @@ func (c *resendingClient) execute(_ context.Context, commands []command) []resul
 					return []result{{err: err}}
 				}
 			}
-		case 2: // The longer extension.
+		case 2: // The second renewal is the test's extension to a longer TTL.
 		default:
 			return []result{{err: errorReply("ERR refused")}}
 		}
@@ -71,7 +74,8 @@ func (c *resendingClient) execute(_ context.Context, commands []command) []resul
 	return []result{{value: int64(1)}}
 }
 
-// The copy that got no reply may still arrive, and replace a longer lease.
+// If go-redis resent a renewal, the unanswered first copy may still reach the server and overwrite a later, longer
+// lease.
 func TestAResentRenewalCapsLaterLeases(t *testing.T) {
 	checkResentRenewal(t, func(ctx context.Context, locks *Locks, ttl time.Duration) (*Lock, error) {
 		lock, err := locks.Acquire(ctx, "k")
@@ -88,7 +92,8 @@ func TestAResentResumeCapsLaterLeases(t *testing.T) {
 	})
 }
 
-// checkResentRenewal extends a lock that renewOnce has renewed for a shorter ttl, and checks when the lease ends.
+// checkResentRenewal gets a lock from renewOnce, which renews it for a short TTL. It then extends the lock to a long
+// TTL, and checks that the lease ends after the short TTL only if the first renewal was resent.
 func checkResentRenewal(t *testing.T, renewOnce func(context.Context, *Locks, time.Duration) (*Lock, error)) {
 	const short, long = 6 * time.Second, time.Minute
 	for writes, want := range map[int]time.Duration{1: long, 2: short} {

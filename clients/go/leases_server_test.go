@@ -16,20 +16,21 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A scriptedServer takes the place of the adapter: it records requests, and answers as it is told.
+// A scriptedServer is a fake adapter. It records requests, and answers them as the test case says.
 type scriptedServer struct {
 	refusesSubscriptions bool
-	info                 json.RawMessage // If set, the reply to each LOCK.INFO, which is then not recorded.
-	stopped              chan struct{}   // Closed at the end of the case, which fails all requests.
+	// If info is set, it is the reply to every LOCK.INFO, and those requests are not recorded.
+	info    json.RawMessage
+	stopped chan struct{} // Closed at the end of the test case, which makes all requests fail.
 
 	mu       sync.Mutex
 	rules    []step
-	requests []*scriptedRequest // Those that no rule has taken.
+	requests []*scriptedRequest // The requests that no rule has matched.
 	ids      []string
-	givenUp  []*scriptedRequest // Direct requests that have timed out, until they are repeated.
-	events   chan event         // Of the subscription.
+	givenUp  []*scriptedRequest // Direct requests that have timed out and have not been resent yet.
+	events   chan event         // The events that the subscription will receive.
 
-	largestDirect int // The most commands in a direct batch.
+	largestDirect int // The number of commands in the largest direct batch so far.
 }
 
 type scriptedRequest struct {
@@ -48,7 +49,7 @@ func (r *scriptedRequest) matches(s step) bool {
 	return regexp.MustCompile("^(?:" + s.Request + ")$").MatchString(r.text)
 }
 
-// answer gives the answer of a step or rule, if it has one.
+// answer replies to the request with the reply or error from a step or rule. It does nothing if the step has none.
 func (r *scriptedRequest) answer(s step) {
 	switch {
 	case s.Broken:
@@ -63,7 +64,7 @@ func (r *scriptedRequest) answer(s step) {
 	}
 }
 
-// replyValue converts a reply of the table to the types of go-redis.
+// replyValue converts a JSON reply from leases.json to the types that go-redis returns.
 func replyValue(reply json.RawMessage) any {
 	var number int64
 	var items []json.RawMessage
@@ -96,7 +97,8 @@ func (s *scriptedServer) record(c command, coordinator int) *scriptedRequest {
 		}
 		return fmt.Sprint("id", slices.Index(s.ids, id)+1)
 	})
-	// The table knows of one request. Its answer goes to the repetition, from which the server counts the lease too.
+	// A direct request that timed out and its repetition count as one request in leases.json. The scripted answer goes
+	// to the repetition, so record the repetition's time, from which the lease is counted.
 	if i := slices.IndexFunc(s.givenUp, func(r *scriptedRequest) bool { return r.text == text }); i >= 0 {
 		r := s.givenUp[i]
 		r.sent, s.givenUp = time.Now(), slices.Delete(s.givenUp, i, i+1)
@@ -111,7 +113,7 @@ func (s *scriptedServer) record(c command, coordinator int) *scriptedRequest {
 	return r
 }
 
-// next returns the oldest request that no step or rule has taken, or nil.
+// next removes and returns the oldest request that no step or rule has matched, or nil if there is none.
 func (s *scriptedServer) next() (r *scriptedRequest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -121,7 +123,7 @@ func (s *scriptedServer) next() (r *scriptedRequest) {
 	return r
 }
 
-// control takes the steps that change the server.
+// control runs the steps of a test case that change the server's behaviour or send a notification.
 func (s *scriptedServer) control(st step) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -149,7 +151,7 @@ func (s *scriptedServer) await(giveUp <-chan struct{}, request *scriptedRequest)
 	}
 }
 
-// execute ignores its context, as go-redis does while it reads.
+// execute ignores its context, as go-redis does while it reads a reply.
 func (s *scriptedServer) execute(_ context.Context, commands []command) []result {
 	if commands[0][0] == "LOCK.INFO" && s.info != nil {
 		return []result{{value: replyValue(s.info)}}
@@ -157,10 +159,11 @@ func (s *scriptedServer) execute(_ context.Context, commands []command) []result
 	return []result{s.await(nil, s.record(commands[0], 0))}
 }
 
-// A companion shares a direct batch with the table's requests. No case expects its reply.
+// companion is another caller's command, which shares a direct batch with the requests under test. No test case looks
+// at its reply.
 var companion = command{"LOCK.ACQUIRE", "companion"}
 
-// executeDirect outlasts its deadline by a moment, since many cases answer just then.
+// executeDirect times out a millisecond after its deadline, because many test cases answer exactly at that deadline.
 func (s *scriptedServer) executeDirect(ctx context.Context, commands []command) []result {
 	deadline, _ := ctx.Deadline()
 	patient, cancel := context.WithDeadline(context.Background(), deadline.Add(time.Millisecond))
@@ -189,7 +192,8 @@ func (s *scriptedServer) executeDirect(ctx context.Context, commands []command) 
 	return results
 }
 
-// newDirectSession sends over the default four connections while replies are prompt.
+// newDirectSession returns a session that sends on the caller's goroutine while replies are prompt, with the default
+// limit of four connections.
 func newDirectSession(server *scriptedServer) *session {
 	s := newSession(server)
 	s.transport.direct = &directAdapter{&clientAdapter{hasOwnHooks: func() bool { return false }}, server.executeDirect}
@@ -224,7 +228,7 @@ func (s *scriptedServer) publishers() []publisher {
 
 type scriptedSubscription chan event
 
-// receive never times out, as if every PING got its reply.
+// receive never times out, which simulates a connection on which every PING is answered.
 func (s scriptedSubscription) receive(ctx context.Context) (event, error) {
 	select {
 	case e, isOpen := <-s:

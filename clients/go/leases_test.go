@@ -1,6 +1,7 @@
 //go:build go1.25
 
-// testing/synctest needs the timers of Go 1.23, which this module's go line turns off.
+// testing/synctest needs the timer implementation of Go 1.23. The "go 1.22" line in go.mod disables it, so enable it
+// here.
 //go:debug asynctimerchan=0
 
 package redislock
@@ -21,7 +22,7 @@ import (
 	"time"
 )
 
-// The format is in clients/conformance/README.md.
+// A leaseTable is the content of leases.json, whose format is described in clients/conformance/README.md.
 type leaseTable struct {
 	Settings map[string]any
 	Openings map[string][]step
@@ -41,12 +42,13 @@ type leaseCase struct {
 type step struct {
 	Do, Name, From, To, Call, Request, Error, Text, Result, Cause string
 	Coordinator                                                   int
-	Time                                                          *time.Duration `json:"ms"` // All four count milliseconds.
-	Min, Max, Ends                                                *time.Duration
-	Reply                                                         json.RawMessage
-	Broken, Held                                                  bool
-	Told                                                          *bool
-	Rules                                                         []step
+	// Time, Min, Max and Ends are in milliseconds, despite their type.
+	Time           *time.Duration `json:"ms"`
+	Min, Max, Ends *time.Duration
+	Reply          json.RawMessage
+	Broken, Held   bool
+	Told           *bool
+	Rules          []step
 }
 
 func TestLeaseTable(t *testing.T) {
@@ -64,16 +66,17 @@ func TestLeaseTable(t *testing.T) {
 	}
 }
 
-// A path is how the first request of each call is sent.
+// A path selects how the first request of each call is sent: through the transport's queue, or directly.
 type path string
 
 const (
 	usual   path = ""
 	direct  path = "direct/"
-	batched path = "batched/" // In the direct batch of another caller.
+	batched path = "batched/" // The request joins a direct batch that another caller sends.
 )
 
-// openBatch lets a companion wait for a connection, until the function that it returns is called.
+// openBatch opens a direct batch that contains the companion command, for the next request to join. The batch is sent
+// when the returned function is called.
 func openBatch(s *session) (send func()) {
 	t := s.transport
 	t.mu.Lock()
@@ -120,7 +123,7 @@ func runCase(t *testing.T, table leaseTable, c leaseCase, by path) {
 	for name, value := range c.Settings {
 		r.set(name, value)
 	}
-	defer func() { // No goroutine may outlive the fake clock.
+	defer func() { // Stop all goroutines, because synctest fails a test that leaves one running.
 		server.control(step{Do: "rules"})
 		close(server.stopped)
 		r.locks.Close()
@@ -128,7 +131,7 @@ func runCase(t *testing.T, table leaseTable, c leaseCase, by path) {
 	}()
 	for _, next := range slices.Concat(table.Openings[c.Opening], c.Steps) {
 		sendBatch := func() {}
-		if by != usual && next.Do == "call" { // As after a prompt reply.
+		if by != usual && next.Do == "call" { // Enable direct requests, as a prompt reply would.
 			s.transport.mu.Lock()
 			s.transport.serverOf("k").isPrompt = true
 			s.transport.mu.Unlock()
@@ -151,7 +154,7 @@ func runCase(t *testing.T, table leaseTable, c leaseCase, by path) {
 	}
 }
 
-// anyLock is a lock of one key or of several.
+// anyLock has the methods that Lock and MultiLock share.
 type anyLock interface {
 	Held() bool
 	LossCause() error
@@ -170,13 +173,14 @@ type runner struct {
 	locks   *Locks
 	options []Option
 	times   map[string]time.Time
-	taken   map[string]*scriptedRequest // The last one also under "".
+	// The requests that steps have matched, by step name. The latest is also stored under "".
+	taken   map[string]*scriptedRequest
 	cancel  context.CancelFunc
 	keys    []string
-	lock    atomic.Value // Of anyLock.
+	lock    atomic.Value // Holds an anyLock.
 	isTold  atomic.Bool
-	results sync.Map // Of returned, by call.
-	jumped  bool     // The timer of the leases is stopped.
+	results sync.Map // Maps the name of a call to its result, of type returned.
+	jumped  bool     // Whether a "jump" step has stopped the scheduler's timer.
 }
 
 func (r *runner) set(name string, value any) {
@@ -216,7 +220,7 @@ func (r *runner) take(s step) {
 		var request *scriptedRequest
 		r.await(s, at(s.Max, 10), func() bool { request = r.server.next(); return request != nil })
 		sent := r.server.timeOf(request)
-		// Without a name to count from, a request may be as old as the step before.
+		// If the step has neither "from" nor a positive "min", the request may have been sent during an earlier step.
 		isEarly := sent.Before(at(s.Min, 0)) && (s.From != "" || at(s.Min, 0).After(from))
 		if !request.matches(s) || isEarly || sent.After(at(s.Max, 10)) {
 			r.Fatalf("want %s, got %s after %v", s.Request, request.text, sent.Sub(from))
@@ -237,7 +241,9 @@ func (r *runner) take(s step) {
 		r.server.control(s)
 	case "pass":
 		r.passUntil(at(s.Time, 0))
-		if last := r.taken[""]; s.From == "" && last != nil { // A reply is to be so late for the repetition too.
+		// If the last request was resent meanwhile, count the delay from the repetition, so that its reply is equally
+		// late.
+		if last := r.taken[""]; s.From == "" && last != nil {
 			if sent := r.server.timeOf(last); sent.After(from) {
 				r.passUntil(sent.Add(*s.Time * time.Millisecond))
 			}
@@ -293,7 +299,7 @@ func (r *runner) await(s step, end time.Time, isSo func() bool) {
 }
 
 func (r *runner) check(wantHeld bool, wantTold *bool) {
-	isTold := r.isTold.Load() // First, because asking may be what tells.
+	isTold := r.isTold.Load() // Read isTold first, because calling Held or Err can itself trigger the notice of the loss.
 	lock := r.lock.Load().(anyLock)
 	isAlive := lock.Context().Err() == nil
 	if isHeld := lock.Held(); isHeld != wantHeld || isAlive != wantHeld || wantTold != nil && isTold != *wantTold {

@@ -14,21 +14,22 @@ import (
 	"time"
 )
 
-// A heldServer takes the place of the adapter, and holds each batch until the test answers it.
+// A heldServer is a fake adapter that blocks each batch until the test answers it.
 type heldServer struct {
 	*scriptedServer
 	*testing.T
 	session *session
 	batches chan heldBatch
-	results sync.Map // Of sendDirect, by key.
+	results sync.Map // The results of sendDirect, by key.
 }
 
 type heldBatch struct {
-	text   string // The way, and the keys.
-	answer func() // Gives each command its key as the reply.
+	text   string // "direct" or "usual", followed by the batch's keys.
+	answer func() // Answers each command of the batch with its own key.
 }
 
-// withBusyConnections runs a test while the keys a, b and c are in flight, on all connections but that for renewals.
+// withBusyConnections runs a test while requests for the keys a, b and c occupy all connections except the one that is
+// reserved for renewals.
 func withBusyConnections(t *testing.T, test func(s *heldServer, inFlight []heldBatch)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &heldServer{scriptedServer: &scriptedServer{}, T: t, batches: make(chan heldBatch, maxInFlight)}
@@ -90,7 +91,7 @@ func (s *heldServer) send(keys ...string) {
 	}
 }
 
-// expect returns the next batch. An empty text expects none.
+// expect checks that the next batch has the given text, and returns it. An empty text means that no batch is expected.
 func (s *heldServer) expect(text string) (b heldBatch) {
 	s.Helper()
 	synctest.Wait()
@@ -122,7 +123,8 @@ func TestCallersWithoutAConnectionShareTheNextAndGetTheirOwnReplies(t *testing.T
 
 		inFlight[1].answer()
 		shared := s.expect("direct d e f")
-		time.Sleep(promptReply / 2) // A later batch has its own timeout, and ends no other.
+		// Start the next batch later. It must get its own timeout, without cancelling the batch in flight.
+		time.Sleep(promptReply / 2)
 		s.send("g")
 		s.expect("")
 		shared.answer()
@@ -193,7 +195,8 @@ func TestTheDirectTimeoutIncludesTheWaitForAConnection(t *testing.T) {
 	})
 }
 
-// Otherwise the request could take the lock after its caller has left.
+// If the withdrawal were sent before the batch had ended, the request could still acquire the lock after its caller had
+// left.
 func TestACancelledCallerWithdrawsAfterItsBatchHasEnded(t *testing.T) {
 	withBusyConnections(t, func(s *heldServer, inFlight []heldBatch) {
 		s.send("d")
@@ -213,8 +216,8 @@ func TestACancelledCallerWithdrawsAfterItsBatchHasEnded(t *testing.T) {
 		s.expect("")
 
 		time.Sleep(time.Millisecond)
-		s.expect("usual e").answer() // The repetition.
-		s.expect("usual e").answer() // The withdrawal.
+		s.expect("usual e").answer() // The acquire request, resent through the queue.
+		s.expect("usual e").answer() // The request that withdraws it.
 		if err := <-returned; !errors.Is(err, context.Canceled) {
 			s.Error(err)
 		}

@@ -129,7 +129,8 @@ func TestOverloadIsLoggedOnceBeforeALoss(t *testing.T) {
 	})
 }
 
-// While a connection hangs, the transport queues all waiting requests anew each second. Their waits must go on counting.
+// While a connection hangs, the transport queues all waiting requests anew each second. That must not reset their
+// measured waiting times.
 func TestOverloadIsLoggedWhileAConnectionHangs(t *testing.T) {
 	onServerAndQuorum(t, func(p *paceTrial) {
 		p.hold(25*p.connections, 30*time.Second)
@@ -140,7 +141,8 @@ func TestOverloadIsLoggedWhileAConnectionHangs(t *testing.T) {
 	})
 }
 
-// The renewals of the long leases are not late, and the renewal of the short lease never gets a connection.
+// The renewals of the long leases occupy all connections without being late themselves. The renewal of the short lease
+// never gets a connection, and must still cause the warning.
 func TestAShortLeaseBehindLongOnesIsLoggedBeforeItsLoss(t *testing.T) {
 	onServerAndQuorum(t, func(p *paceTrial) {
 		p.hold(8*p.connections, 30*time.Second)
@@ -163,7 +165,8 @@ func TestAnOutageIsNoOverload(t *testing.T) {
 	})
 }
 
-// The reference states this limit for a client with hooks: connections × (TTL/3) / round trip.
+// REFERENCE.md says that a client with hooks can renew connections × (TTL/3) / round trip locks. None of that many
+// locks may be lost.
 func TestTheDocumentedNumberOfLocksIsKept(t *testing.T) {
 	onServerAndQuorum(t, func(p *paceTrial) {
 		const ttl, roundTrip = 3 * time.Second, 200 * time.Millisecond

@@ -19,7 +19,8 @@ func abandonOwners(q *quorum, from, to int) (releases []string) {
 	return releases
 }
 
-// serveReleases answers all pending requests after each millisecond, and returns them sorted.
+// serveReleases answers all pending requests once per millisecond, for the given duration. It returns the requests,
+// sorted, and the largest number that were pending at once.
 func serveReleases(server *scriptedServer, duration time.Duration) (requests []string, mostInFlight int) {
 	for range duration.Milliseconds() {
 		time.Sleep(time.Millisecond)

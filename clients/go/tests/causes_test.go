@@ -20,7 +20,8 @@ import (
 	"redislock"
 )
 
-// wantCause checks that neither a try nor an inspection says that no reply came, with each kind of client.
+// wantCause checks, for each kind of client, that TryAcquire and Inspect report the real cause of a connection failure
+// rather than only "no reply".
 func wantCause(t *testing.T, address string, isRight func(error) bool, options ...redislock.Option) {
 	t.Parallel()
 	config := &tls.Config{RootCAs: x509.NewCertPool()}
@@ -75,7 +76,7 @@ func TestARefusedCertificateIsNamed(t *testing.T) {
 	}, redislock.FailoverTimeout(3*time.Second)) // On a busy machine, checking a certificate can outlast the default.
 }
 
-// Like a server on a plain port, the listener accepts and waits for a command.
+// The listener behaves like a Redis port without TLS: it accepts the connection, and never answers the handshake.
 func TestTLSAgainstAPlainPortIsNamed(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)

@@ -18,7 +18,7 @@ import (
 
 type tenant struct{}
 
-// prefixHook puts the tenant of the context before the keys of single commands.
+// prefixHook prefixes keys with the tenant from the context. It changes single commands only, not pipelines.
 type prefixHook struct{}
 
 func (prefixHook) DialHook(next redis.DialHook) redis.DialHook { return next }
@@ -36,7 +36,7 @@ func (prefixHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	}
 }
 
-// A wrapper is an application's own client, of a type that cannot be the key of a map.
+// A wrapper is an application's own client type. Its func field makes it unusable as a map key.
 type wrapper struct {
 	redis.UniversalClient
 	do func(context.Context, []any) *redis.Cmd
@@ -95,7 +95,7 @@ func TestNewForEachCallSharesOneSubscription(t *testing.T) {
 	if count := subscriptions(client); count != 1 {
 		t.Errorf("%d subscriptions", count)
 	}
-	check(t, redislock.New(client).Close()) // Closes only its own calls.
+	check(t, redislock.New(client).Close()) // Closing another Locks of the same client must not affect these calls.
 	check(t, lock.Release(t.Context()))
 	for _, done := range calls {
 		check(t, <-done)
@@ -117,7 +117,7 @@ func TestADroppedClientIsCollected(t *testing.T) {
 
 func TestTheErrorOfAContextCarriesTheCause(t *testing.T) {
 	t.Parallel()
-	// With this back-off, go-redis itself says nothing in time.
+	// With such a long back-off, go-redis does not return the connection error before the deadline.
 	client := redis.NewClient(&redis.Options{Addr: freeAddress(), MinRetryBackoff: time.Minute, MaxRetryBackoff: time.Minute})
 	defer client.Close()
 	until(t, "the error names both", func() bool {

@@ -15,7 +15,7 @@ import (
 	"redislock"
 )
 
-// A slowLink delays the server's replies, and counts the connections that the client closes.
+// A slowLink is a proxy that delays the server's replies, and counts the connections that the client closes.
 type slowLink struct {
 	delay, closed atomic.Int64
 	onReply       atomic.Value // A context.CancelFunc, which is called before a reply is delayed.
@@ -57,13 +57,15 @@ func (l *slowLink) relay(near net.Conn) {
 			near.Write(reply[:size])
 		}
 	}()
-	// With an empty pool, the package dials once to learn whether the server is down, and sends nothing.
+	// Do not count connections that sent nothing. When the pool is empty, the package opens one just to test the
+	// server.
 	if sent, _ := io.Copy(far, near); sent > 0 {
 		l.closed.Add(1)
 	}
 }
 
-// untilDirect repeats a case until its first slow request was a direct one. On a busy machine it may not be.
+// untilDirect repeats a test until the delayed request was sent on the caller's goroutine. On a busy machine, slow
+// replies can make the package use its queue instead.
 func untilDirect(t *testing.T, run func(link *slowLink, lock *redislock.Lock)) {
 	t.Parallel()
 	until(t, "a direct request times out", func() bool {
@@ -105,7 +107,8 @@ func TestARepeatedReleaseIsNoLoss(t *testing.T) {
 func TestACancelledDirectRequestIsWithdrawn(t *testing.T) {
 	client := newClient(t)
 	untilDirect(t, func(link *slowLink, lock *redislock.Lock) {
-		// Not a deadline: after a pause of the process, the reply could overtake its timer.
+		// Cancel from the proxy rather than by a deadline. After a pause of the process, the reply could arrive before
+		// a deadline's timer fires.
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		link.onReply.Store(cancel)

@@ -77,7 +77,8 @@ func recordEvents(locks *redislock.Locks) *lines {
 	return events
 }
 
-// A plain client sends directly after its first prompt reply, so the later rounds cover that path.
+// After its first prompt reply, a plain client sends requests on the caller's goroutine. The loop makes the test cover
+// that path too.
 func TestACallDeliversItsEventsWithItsContext(t *testing.T) {
 	locks := redislock.New(newServer(t))
 	events := recordEvents(locks)

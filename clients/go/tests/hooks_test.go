@@ -13,7 +13,8 @@ import (
 	"redislock"
 )
 
-// replacingHook adds the prefix to a copy of the command, so the original shows no change.
+// replacingHook prefixes the keys in a copy of the command, so the package cannot detect the prefix by looking at its
+// own command.
 type replacingHook struct{ prefixHook }
 
 func (h replacingHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
@@ -42,7 +43,8 @@ func TestEveryRequestPassesTheHooksWithItsContext(t *testing.T) {
 
 				held := make([]*redislock.Lock, 200)
 				done := make(chan error, len(held))
-				check(t, server.Do(t.Context(), "CLIENT", "PAUSE", 200, "WRITE").Err()) // Lets requests pile up.
+				// Pause writes so that requests pile up, as they would for a pipeline.
+				check(t, server.Do(t.Context(), "CLIENT", "PAUSE", 200, "WRITE").Err())
 				for i := range held {
 					go func() {
 						ctx := t.Context()

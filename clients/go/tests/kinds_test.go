@@ -21,7 +21,7 @@ func TestQuorum(t *testing.T) {
 	check(t, server.ConfigSet(ctx, "quorum.nodes", server.Options().Addr).Err())
 	check(t, redlock(ctx, filepath.Join(t.TempDir(), "down"), server.Options().Addr))
 
-	// The options of a client in use work too.
+	// NewQuorum must also accept the options of an existing client, which go-redis has already filled in.
 	locks := redislock.NewQuorum(server.Options())
 	defer locks.Close()
 	lock, err := locks.Acquire(ctx, "k")

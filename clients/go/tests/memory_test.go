@@ -18,7 +18,8 @@ import (
 	"redislock/redislocktest"
 )
 
-// inMemory runs a test on a fake clock. It fails if a goroutine is left, though nothing is closed.
+// inMemory runs a test with a MemoryServer and a fake clock. It closes nothing, so the test fails if the package leaves
+// a goroutine running.
 func inMemory(t *testing.T, test func(*testing.T, *redislocktest.MemoryServer, *redislock.Locks)) {
 	synctest.Test(t, func(t *testing.T) {
 		server := redislocktest.NewMemoryServer()
@@ -175,7 +176,7 @@ func TestMemoryRunsHooks(t *testing.T) {
 	})
 }
 
-// Only the locks order the writes, so the race detector sees any overlap.
+// Nothing but the locks synchronizes the writes to balances, so the race detector reports any two holders that overlap.
 func TestMemoryProtectsTransfersFromRaces(t *testing.T) {
 	server := redislocktest.NewMemoryServer()
 	balances := [4]int{}
@@ -202,7 +203,8 @@ func TestMemoryProtectsTransfersFromRaces(t *testing.T) {
 	wantHeld(t, server)
 }
 
-// The first lookup of a host name ties Go's resolver to its bubble, unless another test has used it before.
+// A process's first host name lookup ties Go's resolver to the current synctest bubble, and a lookup in another bubble
+// then crashes. The test runs in a new process, because an earlier lookup by another test would hide that.
 func TestMemoryServersWorkInTheFirstBubblesOfAProcess(t *testing.T) {
 	const name = "TestSeveralKeysShareOneWait"
 	output, err := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.count=2", "-test.run=^"+name+"$").CombinedOutput()

@@ -14,7 +14,7 @@ import (
 
 var threeKeys = []string{"c", "a", "b", "a"}
 
-// waitForC starts a call that holds a and b while it waits for c.
+// waitForC starts a call that acquires the keys a and b, and then waits for the occupied key c.
 func waitForC(
 	t *testing.T, ctx context.Context, server *redislocktest.MemoryServer, locks *redislock.Locks, options ...redislock.Option,
 ) <-chan error {
@@ -116,7 +116,7 @@ func TestSeveralKeysStartOverAfterALoss(t *testing.T) {
 	})
 }
 
-// The pauses between retries are random, and decide which request reaches the server first.
+// The test is repeated, because the random pauses between retries decide which request reaches the server first.
 func TestANamedOwnerStartsOverWithoutWaitingForItself(t *testing.T) {
 	for range 50 {
 		inMemory(t, func(t *testing.T, server *redislocktest.MemoryServer, locks *redislock.Locks) {

@@ -13,7 +13,7 @@ import (
 	"redislock"
 )
 
-// until waits for something to happen.
+// until polls isSo until it returns true, and fails the test after 20 seconds.
 func until(t *testing.T, what string, isSo func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); !isSo(); time.Sleep(10 * time.Millisecond) {
@@ -52,7 +52,7 @@ func TestEndOfContext(t *testing.T) {
 	lock := acquire(t, locks, ctx)
 	waiting := make(chan error)
 	go func() {
-		// The place must not expire by itself while the test waits for the withdrawal.
+		// Use a long Keep, so that the queue entry cannot simply expire while the test waits for its withdrawal.
 		_, err := locks.Acquire(ctx, t.Name(), redislock.Keep(time.Minute))
 		waiting <- err
 	}()
@@ -70,7 +70,8 @@ func TestEndOfContext(t *testing.T) {
 	if err := <-waiting; !errors.Is(err, context.Canceled) {
 		t.Errorf("who waits gets %v", err)
 	}
-	// Acquire waits 150 to 250 ms for the withdrawal, which a busy machine can outlast.
+	// A cancelled Acquire waits only 150 to 250 ms for the withdrawal, which may not suffice on a busy machine. So
+	// require an empty queue only if Acquire returned sooner.
 	if time.Since(cancelled) < 150*time.Millisecond && waiters() != 0 {
 		t.Error("a program that ends now leaves its place in the queue behind")
 	}
@@ -79,7 +80,7 @@ func TestEndOfContext(t *testing.T) {
 	if client.Exists(t.Context(), t.Name()).Val() == 0 {
 		t.Error("the lock was released before the work said so")
 	}
-	// As a deferred call does it.
+	// Release twice with the cancelled context, as an explicit and a deferred call would.
 	for range 2 {
 		if err := lock.Release(ctx); err != nil {
 			t.Errorf("release says %v", err)
@@ -129,7 +130,7 @@ func TestSharedAndLimited(t *testing.T) {
 	}
 }
 
-// The examples run, so the code of the README and of the reference does.
+// Each Go block in README.md and REFERENCE.md must appear in an example that the tests run.
 func TestReadmeShowsTheExamples(t *testing.T) {
 	readme, err := os.ReadFile("../README.md")
 	if err != nil {

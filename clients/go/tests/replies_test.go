@@ -18,7 +18,7 @@ import (
 	"redislock/redislocktest"
 )
 
-// The format is in clients/conformance/README.md.
+// A replyStep is one step in replies.json, whose format is described in clients/conformance/README.md.
 type replyStep struct {
 	Request, Error string
 	Reply          any

@@ -13,7 +13,7 @@ import (
 	"redislock"
 )
 
-// newRing returns a Ring over two servers of its own, and a client of each.
+// newRing starts two servers, and returns a Ring over them and a direct client for each server.
 func newRing(t *testing.T) (*redis.Ring, []*redis.Client) {
 	options := &redis.RingOptions{Addrs: map[string]string{}, HeartbeatFrequency: 50 * time.Millisecond}
 	var shards []*redis.Client

@@ -1,4 +1,5 @@
-// testing/synctest needs the timers of Go 1.23, which the go line of oldest.mod turns off.
+// testing/synctest needs the timer implementation of Go 1.23. The "go 1.22" line in oldest.mod disables it, so enable
+// it here.
 //go:debug asynctimerchan=0
 
 package redislock_test
@@ -17,7 +18,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// address is that of a Redis server with the module, for all tests.
+// address is the address of the Redis server, with the module loaded, that the tests share.
 var address string
 
 var module = cmp.Or(os.Getenv("REDIS_LOCK_MODULE"), "../../../target/release/libredis_lock.so")
@@ -55,7 +56,7 @@ func startServer(address string, settings ...string) *exec.Cmd {
 	return nil
 }
 
-// freeAddress returns a port of this machine that nobody listens on.
+// freeAddress returns a loopback address with an unused port.
 func freeAddress() string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 	"redislock"
 )
 
-// A socketCounter counts calls of Close. The server's count would miss a leak, because the garbage collector closes
-// sockets too.
+// A socketCounter counts the sockets that the client opens and explicitly closes. Counting connections on the server
+// would miss a leak, because the garbage collector also closes sockets.
 type socketCounter struct{ opened, closed atomic.Int64 }
 
 func (c *socketCounter) dial(ctx context.Context, network, address string) (net.Conn, error) {
@@ -52,7 +52,7 @@ func TestAFailedHandshakeWithACoordinatorLeaksNoSocket(t *testing.T) {
 }
 
 func TestAFailedSubscriptionClosesOnlyItsOwnSocket(t *testing.T) {
-	// Neither rule affects the connection that is open already.
+	// Each ACL rule makes a new subscription fail, but does not affect commands on the connection that is already open.
 	for step, rule := range map[string]string{"login": "resetpass", "subscribe": "-subscribe"} {
 		t.Run(step, func(t *testing.T) {
 			ctx, admin := t.Context(), newServer(t)

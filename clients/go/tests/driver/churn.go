@@ -14,7 +14,7 @@ const churnTTL = 30 * time.Second
 
 var churnOptions = []redislock.Option{redislock.TTL(churnTTL), redislock.FailoverTimeout(20 * time.Second)}
 
-// A caller is one goroutine of the scenario of random schedules.
+// A caller is one goroutine that makes random lock calls for a "churn" request.
 type caller struct {
 	request
 	long      *redislock.Lock

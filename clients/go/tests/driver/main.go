@@ -1,4 +1,4 @@
-// The driver of this package for the conformance suite: clients/conformance/README.md describes it.
+// This program lets the conformance suite drive the Go package. clients/conformance/README.md describes its protocol.
 package main
 
 import (
@@ -50,7 +50,7 @@ type request struct {
 	HoldAtLeast     int  `json:"hold_at_least"`
 	HoldAtMost      *int `json:"hold_at_most"`
 	FailoverTimeout int  `json:"failover_timeout"`
-	Handle          any  // A flag of acquire, and the string of resume.
+	Handle          any  // A boolean in an "acquire" request, and the handle's text in a "resume" request.
 	Command         string
 	Args            []any
 	Inspected, Work int
@@ -78,7 +78,7 @@ func (w *words) UnmarshalJSON(text []byte) error {
 
 type answer map[string]any
 
-// anyLock is a lock of one key or of several.
+// anyLock has the methods that Lock and MultiLock share.
 type anyLock interface {
 	Held() bool
 	Context() context.Context
@@ -88,9 +88,9 @@ type anyLock interface {
 var (
 	client      redis.UniversalClient
 	locks       *redislock.Locks
-	cancels     sync.Map // of acquires, by their id
-	held        sync.Map // locks, by the id of their acquire
-	inspections sync.Map // by the id of their request
+	cancels     sync.Map // The cancel function of each acquire request, by request id.
+	held        sync.Map // The acquired locks, by the id of their acquire request.
+	inspections sync.Map // The results of Inspect, by request id.
 )
 
 func main() {
@@ -463,7 +463,7 @@ func (tracer) DialHook(next redis.DialHook) redis.DialHook { return next }
 
 func (tracer) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
-		_ = cmd.String() // For the span.
+		_ = cmd.String() // Format the command, as a real tracing hook does for its span.
 		return next(ctx, cmd)
 	}
 }
