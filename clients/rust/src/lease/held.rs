@@ -256,7 +256,7 @@ impl Lease {
             Renewal::Claim if before.is_claimed => return Ok(()),
             _ => {}
         }
-        let slot = self.route.admit(key, Lane::Renewal, before.ttl).await?;
+        let slot = self.route.admit_renewal(key, before.ttl).await?;
         let sent = Instant::now();
         let length = match renewal {
             Renewal::Extension(ttl) => ttl.max(self.hold_left()),

@@ -98,33 +98,22 @@ impl Route {
         }
     }
 
-    /// Waits until a request may be sent. A coordinator gets a quarter of the `available` time to
-    /// answer, which leaves time to try the next one. For a renewal, `available` is the lease's
+    /// Waits until the renewal of a held lock may be sent, and warns if that takes too long for its
     /// `ttl`.
-    pub(crate) async fn admit(
-        &self,
-        key: &str,
-        lane: Lane,
-        available: Duration,
-    ) -> RedisResult<Slot<'_>> {
-        if lane != Lane::Renewal {
-            return self.wait_for_slot(key, lane, available).await;
-        }
-        // The future is boxed to keep those of acquisitions and releases small.
-        Box::pin(async {
-            let slot = self.wait_for_slot(key, lane, available);
-            match self {
-                Self::Server(transport, _) => {
-                    let outage = transport.outage_of(key);
-                    transport.backlog.watch(&outage, available, slot).await
-                }
-                Self::Quorum(quorum) => quorum.backlog.watch(&quorum.outage, available, slot).await,
+    pub(crate) async fn admit_renewal(&self, key: &str, ttl: Duration) -> RedisResult<Slot<'_>> {
+        let slot = self.admit(key, Lane::Renewal, ttl);
+        match self {
+            Self::Server(transport, _) => {
+                let outage = transport.outage_of(key);
+                transport.backlog.watch(&outage, ttl, slot).await
             }
-        })
-        .await
+            Self::Quorum(quorum) => quorum.backlog.watch(&quorum.outage, ttl, slot).await,
+        }
     }
 
-    async fn wait_for_slot(
+    /// Waits until a request may be sent. A coordinator gets a quarter of the `available` time to
+    /// answer, which leaves time to try the next one.
+    pub(crate) async fn admit(
         &self,
         key: &str,
         lane: Lane,

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, try_join_all};
 use redis::{Arg, Cmd, RedisResult, Value};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -150,5 +150,19 @@ async fn a_short_lease_behind_long_ones_causes_one_warning_before_its_loss() {
             warnings.len() == 2 && warnings[0].starts_with(BEHIND),
             "{warnings:?}"
         );
+    }
+}
+
+/// `resume` sends a renewal too, but a wait of a second does not endanger a lease of an hour.
+#[tokio::test(start_paused = true)]
+async fn a_burst_of_resumed_handles_causes_no_warning() {
+    for (is_quorum, in_flight) in SESSIONS {
+        let (link, locks) = Link::open(is_quorum);
+        let guard = hold(&locks, 1, 3_600_000 * MS).await.remove(0);
+        let handle = guard.export().await.unwrap();
+        locked(&link.0).round_trip = 400 * MS;
+        let calls = (0..4 * in_flight).map(|_| locks.resume(&handle));
+        let _guards = try_join_all(calls).await.unwrap();
+        assert_eq!(WARNINGS.take(), [""; 0], "quorum: {is_quorum}");
     }
 }
