@@ -116,7 +116,7 @@ async fn a_release_that_is_cancelled_or_never_confirmed_has_one_event() -> Outco
 }
 
 #[tokio::test]
-async fn a_release_reports_a_loss_elsewhere_and_a_refusal_on_the_caller() -> Outcome {
+async fn a_release_reports_a_loss_or_a_refusal_on_the_caller() -> Outcome {
     let server = Server::start();
     let client = redis::Client::open(server.url())?;
     let locks = Locks::new(client.clone(), client.get_connection_manager().await?);
@@ -124,7 +124,7 @@ async fn a_release_reports_a_loss_elsewhere_and_a_refusal_on_the_caller() -> Out
     let guard = Lock::new("k").acquire(&locks).await?;
     server.call::<()>(&["DEL", "k"]);
     assert!(matches!(guard.release().await, Err(Error::Lost)));
-    events.expect(&["k granted", "k lost: the server no longer has it elsewhere"]);
+    events.expect(&["k granted", "k lost: the server no longer has it"]);
 
     let guard = Lock::new("k").acquire(&locks).await?;
     server.call::<()>(&["ACL", "SETUSER", "default", "-lock.release"]);

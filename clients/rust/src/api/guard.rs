@@ -207,12 +207,12 @@ impl LockGuard {
         };
         self.lease.begin_release();
         let end = self.lease.end().ok_or(Error::Lost)?;
-        let Ok(outcome) = timeout_at(end, pin!(self.lease.release())).await else {
+        let release = pin!(self.lease.release(DeliverOn::Caller));
+        let Ok(outcome) = timeout_at(end, release).await else {
             // The lease has expired without a reply. `check` records and logs that loss.
             return self.lease.check().and(Err(Error::Lost));
         };
         hold.needs_release = false;
-        self.lease.report_release(&outcome, DeliverOn::Caller);
         outcome
     }
 
@@ -244,15 +244,13 @@ impl Drop for Hold {
     }
 }
 
-/// Releases a lock for which no caller awaits the result, and tells the listeners instead. The
-/// release goes on after a loss, because the server may still have the lock.
+/// Releases a lock for which no caller awaits the result. If there are listeners, a timer tells them
+/// when the lease expires first. The release goes on after such a loss, because the server may
+/// still have the lock.
 async fn release_and_report(lease: &Arc<Lease>, thread: DeliverOn) {
-    let mut release = pin!(lease.release());
-    if lease.is_observed()
-        && let Ok(result) = lease.while_held(&mut release).await
-    {
-        lease.report_release(&result, thread);
-    } else {
+    let mut release = pin!(lease.release(thread));
+    let has_finished = lease.is_observed() && lease.while_held(&mut release).await.is_ok();
+    if !has_finished {
         let _ = release.await;
     }
 }

@@ -107,9 +107,9 @@ impl Locks {
     /// `export` ends a hold. A span that it starts then joins the caller's trace. Like any code in
     /// a task, it must not block there.
     ///
-    /// Losses and the releases of dropped guards are delivered on a separate thread, where a slow
-    /// listener delays no renewal. Up to 1,024 events wait for that thread, and further ones are
-    /// dropped with a warning.
+    /// All other events, such as an expired lease or the release of a dropped guard, are delivered
+    /// on a separate thread, where a slow listener delays no renewal. Up to 1,024 events wait for
+    /// that thread, and further ones are dropped with a warning.
     ///
     /// A panic in a listener is logged, and affects neither the lock nor other listeners. To
     /// acquire a lock from a listener, spawn a task. A listener that owns a clone of this `Locks`

@@ -357,8 +357,9 @@ impl Lease {
     }
 
     /// Releases the lock, and retries transient errors until the future is dropped. The release is
-    /// sent even for a lost lock, because the server may still have it.
-    pub(crate) async fn release(self: &Arc<Self>) -> Result<(), Error> {
+    /// sent even for a lost lock, because the server may still have it. The listeners are told the
+    /// result on `thread`, unless they have been told of a loss already.
+    pub(crate) async fn release(self: &Arc<Self>, thread: DeliverOn) -> Result<(), Error> {
         let was_held = if self.hold_left().is_zero() {
             self.send_release(Some(self.token)).await
         } else if let Some(until) = self.hold_until.filter(|_| self.route.is_quorum()) {
@@ -376,11 +377,21 @@ impl Lease {
             self.send_release(Some(self.token)).await
         };
         if matches!(was_held, Ok(false)) {
+            // Take the report first, because `deny` would send it on the background thread.
+            let report = locked(&self.state).report.take();
             self.deny();
+            if let Some(report) = report {
+                report.send(HoldOutcome::Lost, self.loss_cause(), thread);
+            }
             return Err(Error::Lost);
         }
         self.finish();
-        Ok(was_held.map(drop)?)
+        let result = was_held.map(drop).map_err(Error::from);
+        match &result {
+            Ok(()) => self.report(HoldOutcome::Released, None, thread),
+            Err(error) => self.report(HoldOutcome::Abandoned, Some(error.to_string()), thread),
+        }
+        result
     }
 
     /// Releases the lock. During the minimum hold, it instead shortens the lease to end with that
@@ -465,19 +476,10 @@ impl Lease {
             report.send(outcome, cause, thread);
         }
     }
-
-    /// Tells the listeners the result of `release`. A loss was reported when it was found.
-    pub(crate) fn report_release(&self, result: &Result<(), Error>, thread: DeliverOn) {
-        match result {
-            Ok(()) => self.report(HoldOutcome::Released, None, thread),
-            Err(Error::Lost) => {}
-            Err(error) => self.report(HoldOutcome::Abandoned, Some(error.to_string()), thread),
-        }
-    }
 }
 
-/// Always uses the background thread, because any code that reads the lease can find a loss. That
-/// includes renewals, and code that holds a mutex.
+/// Reports a loss on the background thread, because any code that reads the lease can find a loss.
+/// That includes renewals, and code that holds a mutex.
 fn report_loss(report: HoldReport, cause: String) {
     let outcome = match cause.as_str() {
         RUNTIME_ENDED => HoldOutcome::Abandoned,
