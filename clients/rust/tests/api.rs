@@ -19,7 +19,7 @@ fn public_api() -> BTreeSet<String> {
         .iter()
         .map(|file| fs::read_to_string(file).unwrap())
         .collect();
-    let code = Regex::new(r"(?m)^ *(//|#\[(error|must_use)).*\n")
+    let code = Regex::new(r"(?m)^ *(//|#\[(allow|error|must_use)).*\n")
         .unwrap()
         .replace_all(&code, "");
     let block = Regex::new(r"(?m)^((?:#.*\n)*)(pub (?:struct|enum|trait) (\w+)[^{;(]*|impl[^{]*)(?:\(.*;|\{\n((?: .*\n|\n)*)\})").unwrap();

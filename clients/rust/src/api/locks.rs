@@ -131,6 +131,7 @@ impl Locks {
 
     /// Removes a listener, and returns whether this `Locks` had it. The listener may still receive
     /// an event whose delivery has begun on another thread.
+    #[allow(clippy::must_use_candidate, reason = "most callers know the answer")]
     pub fn remove_listener(&self, id: ListenerId) -> bool {
         self.session.events.remove(id)
     }
