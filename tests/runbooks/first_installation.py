@@ -19,7 +19,7 @@ from support import (
     store_data,
 )
 
-from testkit import MODULE, ReplyError, Server, free_port, guide, temporary, wait_until
+from testkit import MODULE, ReplyError, Server, free_port, guide, runbook, temporary, wait_until
 from testkit.access import documented_rules
 from testkit.deployments import SENTINEL_PASSWORD, Monitored, Replicated, Sharded, Single
 
@@ -440,6 +440,9 @@ def install_with_tls(options, flavour):
         server.call("LOCK.QUIET", "END")
         reader.on_host(server, "redis-lock doctor")
         assert "PONG" in reader.type(server, "redis-cli PING\n")
+        # All scripts log in as this one does.
+        output = reader.type(server, f"{runbook.SCRIPTS}/repair default-user\n", status=1)
+        assert "the default user is on" in output, output
         assert has_data(server)
 
         login = reader.block("REDIS_LOCK_USER=")

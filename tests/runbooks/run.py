@@ -99,6 +99,8 @@ def cases():
         (script_guards.command_lines, redis),
         (script_guards.unfit_shard, valkey),
         (script_guards.repairs_out_of_order, oldest),
+        (script_guards.repair_without_configuration_file, oldest),
+        (script_guards.file_switched_off_by_hand, valkey),
         (loading.load_while_running, oldest),
         (loading.load_while_running, valkey),
         (loading.remove, oldest),

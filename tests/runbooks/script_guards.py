@@ -105,3 +105,29 @@ def repairs_out_of_order(options, flavour):
         status, output = shell.run(runbook.command("operations.md", "default-user", []))
         assert (status, "has no line for the default user" in output) == (1, True), output
         assert shell.config.read_text() == before
+
+
+def repair_without_configuration_file(options, flavour):
+    """The default user's line is in an aclfile, so no other file needs a change."""
+    with temporary(Installed, flavour=flavour) as server:
+        shell = HostShell(options.program, server, "admin")
+        users = server.home / "users.acl"
+        users.write_text("user default on nopass +@all\nuser admin on >admin +@all\n")
+        server.options = ["--aclfile", users]
+        shell.service("restart")
+        shell.config.unlink()
+        status, output = shell.run(runbook.command("operations.md", "append-only-off", []))
+        assert (status, "Nothing was changed" in output) == (1, True), output
+
+        assert shell.run("redis-cli -e ACL SETUSER default off")[0] == 0
+        shell.follow("operations.md", "repair default-user")
+        assert "off ~* &* +@all" in users.read_text()
+
+
+def file_switched_off_by_hand(options, flavour):
+    """The configuration still says `appendonly yes`, which would start the server empty."""
+    with temporary(Installed, *DURABLE, flavour=flavour) as server:
+        store_data(server)
+        server.call("CONFIG", "SET", "appendonly", "no")
+        HostShell(options.program, server).follow("operations.md", "repair own-files")
+        assert has_data(server)
