@@ -26,6 +26,7 @@ const TTL: (&str, &str, &str) = ("ttl", "integer", "");
 const BLOCK: (&str, &str, &str) = ("timeout", "integer", "BLOCK");
 const WATCHDOG: (&str, &str, &str) = ("watchdog", "pure-token", "WATCHDOG");
 const MODE: (&str, &str, &str) = ("mode", "oneof", "SHARED LIMIT");
+const PERMITS: (&str, &str, &str) = ("count", "integer", "PERMITS");
 const NUMKEYS: (&str, &str, &str) = ("numkeys", "integer", "");
 const KEYS: (&str, &str, &str) = ("key", "keys", "");
 const QUEUE: (&str, &str, &str) = ("keep", "integer", "QUEUE");
@@ -44,7 +45,9 @@ pub const COMMANDS: &[Described] = &[
         complexity: "O(1), or O(K log N) for a share of K permits, N being the number of permits in use",
         syntax: "key owner ttl [BLOCK timeout] [QUEUE keep] [NOTIFY channel] \
                  [SHARED | LIMIT n] [PERMITS count] [WATCHDOG] [REQID id]",
-        args: &[KEY, OWNER, TTL, BLOCK, QUEUE, NOTIFY, MODE, WATCHDOG, REQID],
+        args: &[
+            KEY, OWNER, TTL, BLOCK, QUEUE, NOTIFY, MODE, PERMITS, WATCHDOG, REQID,
+        ],
         arity: -4,
         flags: "write module blocking fast",
         categories: "@write @fast @blocking @lock",
