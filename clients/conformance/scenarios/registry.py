@@ -18,7 +18,8 @@ class Reach(enum.IntEnum):
 
     # One client of each package, for logic that its clients share. They take turns.
     PACKAGES = 1
-    # Each client in its newest version, and one of the wrapped ones.
+    # Each client in its newest version. Of a package's clients with tracing or hooks (the trait
+    # "wrapped"), only one runs the scenario.
     CLIENTS = 2
     # The oldest versions too, for code that depends on the version.
     VERSIONS = 3

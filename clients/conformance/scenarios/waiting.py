@@ -49,7 +49,7 @@ def operators_see_which_process_has_a_lock(trial):
 
 @scenario(reach=Reach.PACKAGES)
 def order_of_arrival(trial):
-    """Messages alone wake those who wait: they ask by themselves only after minutes."""
+    """Only notifications can wake these waiters in time: with this `keep`, they poll rarely."""
     server = trial.server()
     server.call("CONFIG", "SET", "lock.max-keep", FOR_EVER_MS)
     drivers = [trial.driver(server), trial.driver(server)]

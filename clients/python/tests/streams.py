@@ -77,8 +77,10 @@ class Stream(asyncio.Transport):
 
 
 def streamed_client(on_command, is_direct):
-    """Returns a client that calls `on_command` with the stream, the words and a future for the
-    reply.
+    """Returns a client that calls `on_command(stream, words, reply)` for each command.
+
+    `stream` is the connection's fake transport, `words` are the command's name and arguments, and
+    `reply` is a future that the test completes.
     """
 
     class Streamed(redis.asyncio.Connection):

@@ -1,4 +1,5 @@
-// Tests of blocked event loops, of losses that abort the work, and of changed Redis libraries.
+// Tests of troubles in production, such as blocked event loops, losses that abort the work, and
+// Redis clients that lack an internal property.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";

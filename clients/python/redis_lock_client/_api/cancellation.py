@@ -32,8 +32,8 @@ class Canceller:
         self._timer: asyncio.Handle | None = None
         self._is_armed = True
         self._generators = enclosing_generators(task)
-        # The block may start inside an `except` clause, as in a retry. That earlier error must not
-        # be mistaken for a clean-up in progress.
+        # A task that is handling a cancellation or `LockLost` gets time to clean up. The block may
+        # itself start inside an `except` clause, as in a retry, so that earlier error is ignored.
         self._old_error = sys.exc_info()[1]
 
     def cancel(self) -> None:

@@ -117,8 +117,8 @@ class Entry:
         """
         session, settings, runner = self._session, self._settings, self._caller.runner
         scope = scope_of(self._caller) if self._is_block and not settings.owner else None
-        # A lock with a minimum hold does not use the scope's owner. It outlasts its block, so the
-        # server would take the owner's next wait for a deadlock.
+        # A lock with a minimum hold does not use the scope's owner. It can outlast its block, so
+        # the server would report a false deadlock if the same owner waited for it again.
         common_owner = None
         if scope and not settings.hold_ms:
             owner = common_owner = scope.owner_for(session.encode(settings.key), settings)

@@ -1,7 +1,7 @@
 """The driver for threads.
 
-It acquires on the main thread, so that a signal can cancel the wait. While the main thread is busy,
-it uses other threads.
+An acquisition runs on the main thread if that thread is free, so that a signal can cancel the wait.
+Further acquisitions and other requests run on new threads.
 """
 
 import contextlib

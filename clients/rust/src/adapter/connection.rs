@@ -18,8 +18,8 @@ use super::contract::{Adapter, Connection, Dialer, Subscription};
 use crate::protocol::{CONNECT_TIMEOUT, cannot_serve, timed_out};
 use crate::runtime::locked;
 
-/// Opens further connections for [`Locks`](crate::Locks). It is usually the client that opened the
-/// application's connection, whose type is `C`.
+/// Opens further connections for [`Locks`](crate::Locks). `C` is the type of the application's
+/// connection. The source is usually the client that opened that connection.
 pub trait Source<C>: Send + Sync + 'static {
     /// Replaces a connection that is broken or silent, or whose server is no longer the primary.
     fn reconnect(&self, broken: C) -> impl Future<Output = RedisResult<C>> + Send;

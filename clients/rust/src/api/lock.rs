@@ -100,7 +100,9 @@ impl Lock {
         self
     }
 
-    /// Sets how long to wait for the lock. With zero, the server is asked only once.
+    /// Sets how long to wait for the lock. With zero, the call does not wait for a lock that is
+    /// taken. A request that fails is still retried for the
+    /// [`failover_timeout`](Self::failover_timeout).
     #[must_use]
     pub fn wait(mut self, wait: Duration) -> Self {
         self.wait = Some(wait);

@@ -21,7 +21,8 @@ pub(super) struct Backlog {
 
 impl Backlog {
     /// Awaits `admission`, which lets a renewal be sent. Warns if that takes more than a sixth of
-    /// the `ttl`, which is half of the interval between renewals.
+    /// the `ttl`, which is half of the interval between renewals. Time during which the server is
+    /// silent does not count.
     pub(super) async fn watch<T>(
         &self,
         outage: &Outage,

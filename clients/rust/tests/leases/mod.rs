@@ -256,7 +256,7 @@ async fn poll_until<T>(end: Instant, step: &Json, look: impl Fn() -> Option<T>) 
     }
 }
 
-/// Lets all tasks run until they are idle, while no time passes.
+/// Yields repeatedly so that ready tasks can run, while no time passes.
 async fn settle() {
     for _ in 0..20 {
         yield_now().await;

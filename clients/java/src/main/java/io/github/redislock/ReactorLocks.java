@@ -52,7 +52,7 @@ public final class ReactorLocks {
 
     /**
      * Returns a copy that waits at most this long for a lock, and then signals {@link
-     * LockException.Busy}. With a wait of zero it asks the server once.
+     * LockException.Busy}. With a wait of zero it does not wait for a lock that is taken.
      */
     public ReactorLocks withWait(Duration wait) {
         return new ReactorLocks(locks, Objects.requireNonNull(wait, "wait"), finishesOnCancel);
