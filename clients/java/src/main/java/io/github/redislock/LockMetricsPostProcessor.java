@@ -1,8 +1,11 @@
 package io.github.redislock;
 
 import io.github.redislock.internal.api.LockMeters;
+import io.github.redislock.internal.protocol.Errors;
+import io.github.redislock.internal.runtime.Log;
 import io.micrometer.core.instrument.MeterRegistry;
 
+import org.springframework.beans.BeansException;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.BeanFactoryAware;
 import org.springframework.beans.factory.SmartInitializingSingleton;
@@ -18,6 +21,9 @@ import java.util.List;
  *
  * <p>The registry is looked up only after all singletons exist. An earlier lookup would create the
  * registry before Spring Boot can apply its meter filters and common tags.
+ *
+ * <p>The application has not asked for these meters, so a registry that cannot take them, such as a
+ * test's mock, only causes a warning.
  */
 final class LockMetricsPostProcessor
         implements BeanPostProcessor, BeanFactoryAware, SmartInitializingSingleton {
@@ -49,7 +55,7 @@ final class LockMetricsPostProcessor
 
     @Override
     public void afterSingletonsInstantiated() {
-        MeterRegistry found = beans.getBeanProvider(MeterRegistry.class).getIfUnique();
+        MeterRegistry found = findRegistry();
         synchronized (this) {
             registry = found;
             hasSearched = true;
@@ -58,16 +64,34 @@ final class LockMetricsPostProcessor
         }
     }
 
+    private MeterRegistry findRegistry() {
+        try {
+            return beans.getBeanProvider(MeterRegistry.class).getIfUnique();
+        } catch (BeansException failure) {
+            warn(failure);
+            return null;
+        }
+    }
+
     private synchronized void measure(RedisLocks locks) {
         if (!hasSearched) {
             early.add(locks);
         } else if (registry != null) {
             if (meters == null) {
-                meters = new LockMeters(registry);
+                try {
+                    meters = new LockMeters(registry);
+                } catch (RuntimeException failure) {
+                    warn(failure);
+                    return;
+                }
             }
             // One RedisLocks object can be registered as several beans. Its events still count
             // once, because adding the same listener again has no effect.
             locks.addListener(meters);
         }
+    }
+
+    private static void warn(RuntimeException failure) {
+        Log.warn("lock metrics are not published", Errors.describe(failure));
     }
 }

@@ -195,6 +195,34 @@ class LockMetricsTest {
         assertEquals(List.of(), registry.getMeters());
     }
 
+    /** A registry without a configuration, which is what a test's mock of the class looks like. */
+    static class Mocked extends SimpleMeterRegistry {
+        @Override
+        public Config config() {
+            return null;
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void aMockedOrBrokenRegistryOnlyCausesAWarning(boolean canBeCreated) throws Exception {
+        context.registerBean(RedisLocks.class, LockMetricsTest::inMemory);
+        context.registerBean(
+                MeterRegistry.class,
+                () -> {
+                    if (!canBeCreated) {
+                        throw new IllegalStateException("no API key");
+                    }
+                    return new Mocked();
+                },
+                bean -> bean.setLazyInit(true));
+        try (Warnings warnings = new Warnings()) {
+            start(Map.of(), Minimal.class);
+            lockOnce(context.getBean(RedisLocks.class));
+            warnings.await("lock metrics are not published");
+        }
+    }
+
     /**
      * An application that the test loads without Micrometer on the class path. It must not use the
      * enclosing test class, which needs Micrometer.
