@@ -1,7 +1,7 @@
 //! Warns when a process holds more locks than it can renew in time.
 //!
 //! The sign of such an overload is that renewals queue inside the process while the server keeps
-//! replying. Renewals also queue during an outage, so that time is not counted.
+//! replying. Renewals also queue during an outage or a stall, so that time is not counted.
 
 use std::pin::pin;
 use std::sync::Mutex;
@@ -29,10 +29,12 @@ impl Backlog {
         admission: impl Future<Output = RedisResult<T>>,
     ) -> RedisResult<T> {
         let (began, mut admission) = (Instant::now(), pin!(admission));
+        let served_before = outage.service_time();
         loop {
             // A short lease can expire in the queue, so a check after the admission is not enough.
             let admitted = timeout(ttl / 6, &mut admission).await.ok().transpose()?;
-            let waited = outage.time_with_replies_since(began);
+            let served = outage.service_time().saturating_sub(served_before);
+            let waited = outage.time_with_replies_since(began).min(served);
             if waited > ttl / 6 {
                 self.warn(waited, ttl);
             }

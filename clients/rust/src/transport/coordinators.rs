@@ -199,7 +199,7 @@ impl Reservation<'_> {
             reply = Err(make_extension_error("NOQUORUM".into(), detail));
         }
         match &reply {
-            Ok(_) => coordinators.outage.end(),
+            Ok(_) => coordinators.outage.end(began),
             Err(error) => {
                 if cannot_serve(error) {
                     coordinators.outage.note_failure(began);

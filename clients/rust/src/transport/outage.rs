@@ -17,6 +17,9 @@ pub(crate) struct Outage(Mutex<State>);
 #[derive(Default)]
 struct State {
     last_reply: Option<Instant>,
+    last_round_trip: Duration,
+    /// See [`Outage::service_time`].
+    service_time: Duration,
     /// Whether a request has failed without any other getting a reply, and the server has not
     /// answered since.
     is_down: bool,
@@ -64,10 +67,20 @@ impl Outage {
         }
     }
 
-    pub(super) fn end(&self) {
-        let mut state = locked(&self.0);
+    /// A clock that runs only while the server replies at its usual pace. The gap before a reply
+    /// counts for at most twice the previous round trip, which leaves out a stall that is too short
+    /// to fail a request.
+    pub(super) fn service_time(&self) -> Duration {
+        locked(&self.0).service_time
+    }
+
+    /// Records the reply to a request that was sent at `began`.
+    pub(super) fn end(&self, began: Instant) {
+        let (mut state, now) = (locked(&self.0), Instant::now());
         state.recover();
-        state.last_reply = Some(Instant::now());
+        let gap = (now - state.last_reply.unwrap_or(now)).min(2 * state.last_round_trip);
+        state.service_time += gap;
+        (state.last_reply, state.last_round_trip) = (Some(now), now - began);
         (state.is_reported, state.diagnosis) = (false, None);
     }
 

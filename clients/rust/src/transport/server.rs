@@ -134,7 +134,7 @@ impl Transport {
             });
         }
         if !reply.as_ref().is_err_and(is_transient) {
-            locked(&self.outages).entry(server).or_default().end();
+            locked(&self.outages).entry(server).or_default().end(began);
         } else if began.elapsed() >= ATTEMPT_TIMEOUT
             || generation == locked(&self.lookups).generation
         {

@@ -134,6 +134,22 @@ async fn an_outage_causes_no_warning_while_it_lasts_or_afterwards() {
     }
 }
 
+/// The stall is longer than a sixth of the ttl, but too short for any request to time out.
+#[tokio::test(start_paused = true)]
+async fn a_short_stall_causes_no_warning() {
+    for (is_quorum, in_flight) in SESSIONS {
+        let (link, locks) = Link::open(is_quorum);
+        let guards = hold(&locks, 2 * in_flight + 1, 6000 * MS).await;
+        *locked(&link.0) = Delays {
+            round_trip: 5 * MS,
+            silent_until: Some(Instant::now() + (2000 + 1200) * MS),
+        };
+        sleep(8000 * MS).await;
+        assert!(guards.iter().all(LockGuard::is_held));
+        assert_eq!(WARNINGS.take(), [""; 0], "quorum: {is_quorum}");
+    }
+}
+
 /// The long leases are renewed in time, and the short one expires in the queue behind them.
 #[tokio::test(start_paused = true)]
 async fn a_short_lease_behind_long_ones_causes_one_warning_before_its_loss() {
