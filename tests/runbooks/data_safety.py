@@ -230,6 +230,23 @@ def repair_after_lossy_restart(options, flavour):
         assert_survives_restart(shell)
 
 
+def unsaved_rights_with_dir_on_command_line(options, flavour):
+    """A relative aclfile is in the server's real folder, and not in the one that its file names."""
+    with host(options, flavour, *DURABLE) as shell:
+        if not is_affected(shell):
+            return
+        folder = shell.server.home / "instance"
+        folder.mkdir()
+        (folder / "users.acl").write_text("user default off\nuser admin on >admin ~* &* +@all\n")
+        shell.config.write_text(shell.config.read_text().replace("\nuser ", "\n# user "))
+        shell.server.add_line(f'dir "{shell.server.home}"\naclfile users.acl')
+        shell.server.options = ["--dir", str(folder)]
+        shell.service("restart")
+        shell.server.call("ACL", "SETUSER", "default", "~*", "&*", "+@all")
+        write(shell)
+        assert "not saved" in doctor(shell, 1)
+
+
 def unsaved_rights_in_included_file(options, flavour):
     line = "'User' 'default' off ~* +@read"
     with host(options, flavour, *DURABLE) as shell:

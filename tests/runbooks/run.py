@@ -91,6 +91,7 @@ def cases():
         (data_safety.repair_default_user, oldest),
         (data_safety.repair_after_lossy_restart, oldest),
         (data_safety.unsaved_rights_in_included_file, oldest),
+        (data_safety.unsaved_rights_with_dir_on_command_line, oldest),
         (data_safety.default_user_that_is_on, oldest),
         (data_safety.repair_shared_folder, redis),
         (data_safety.repair_renamed_command, valkey),

@@ -103,11 +103,14 @@ impl Config {
     pub(crate) fn of(node: &Node, info: &Info) -> Option<Self> {
         let process = Process::of(node, info)?;
         let file = Some(info.field("config_file")).filter(|file| !file.is_empty())?;
-        Some(Self::read_guessing(
-            Path::new(file),
-            process.dir().as_deref(),
-            &process.arguments(),
-        ))
+        let dir = process.dir();
+        let mut arguments = process.arguments();
+        // The server's title hides a `--dir` on its command line, which overrides the file's `dir`.
+        if let Some(dir) = dir.as_deref().and_then(Path::to_str) {
+            arguments.extend(["--dir".to_owned(), dir.to_owned()]);
+        }
+        let file = Path::new(file);
+        Some(Self::read_guessing(file, dir.as_deref(), &arguments))
     }
 
     pub(crate) fn directives(&self) -> &[Directive] {
