@@ -58,6 +58,18 @@ def stored_writes(shard, server):
         return client.call(["SCARD", WRITES])
 
 
+def slow_restarts_at_once(shard, systemd):
+    """Without persistence, the data survives only if the servers take turns."""
+
+    def restart(server):
+        systemd.stop(server)
+        time.sleep(BOOT_S)
+        server.start_again()
+
+    with ThreadPoolExecutor(len(shard.servers)) as threads:
+        list(threads.map(restart, shard.servers))
+
+
 def reboot(shard, systemd, stagger_s=0):
     """Every server has stored every write, so it does not matter which of them is back first."""
     primary, *replicas = shard.servers

@@ -87,6 +87,14 @@ class ClusterWithSnapshots(Cluster):
     persistence = "save 3600 1"
 
 
+class SentinelWithoutPersistence(Sentinel):
+    persistence = 'save ""'
+
+
+class ClusterWithoutPersistence(Cluster):
+    persistence = 'save ""'
+
+
 class StockCluster(Cluster):
     lines = ("cluster-node-timeout 15000",)
 
@@ -337,6 +345,8 @@ CHEAP = [
     (replicas_first_with_old_hooks_on_the_primary, Sentinel),
     *((reboots.one_replica_stays, layout) for layout in (Sentinel, Cluster)),
     (reboots.the_primary_stays, Sentinel),
+    (reboots.slow_restarts_at_once, SentinelWithoutPersistence),
+    (reboots.slow_restarts_at_once, ClusterWithoutPersistence),
     (reboots.hooks_die_during_their_pause, Sentinel),
     (reboots.a_waiting_replica_ends_its_pause, Sentinel),
 ]
@@ -384,6 +394,7 @@ QUICK = [
     (sentinel_stops_too, Sentinel, "valkey"),
     (unfinished_files, Cluster, "valkey"),
     (barred_replicas, Cluster, "valkey"),
+    (reboots.slow_restarts_at_once, SentinelWithoutPersistence, "redis"),
     (reboots.reboot, Sentinel, "redis"),
     (reboots.reboot, ClusterWithSnapshots, "valkey"),
 ]

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 const NO_FAILOVER: &str = "cluster-replica-no-failover";
+const ON_TERM: &str = "shutdown-on-sigterm";
 pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Observer {
@@ -23,7 +24,9 @@ pub(super) struct Observer {
     needed: usize,
     known: usize,
     supervisor: Supervisor,
-    servers: Poller<(Info, Mark)>,
+    servers: Poller<(Info, Mark, bool)>,
+    /// See [`Report::has_volatile_server`]. It stays true after that server has left.
+    has_volatile_server: bool,
     sentinels: Poller<View>,
     infos: BTreeMap<String, Info>,
     /// The mark of each `run_id` in `infos`.
@@ -42,7 +45,8 @@ impl Observer {
             let request = ("INFO", "server", "replication", "persistence", "lock");
             let info = Info(server.call_idempotent(request)?);
             let mark = marks.read(server, id(&info))?;
-            Ok((info, mark))
+            let is_volatile = is_volatile(server, &info)?;
+            Ok((info, mark, is_volatile))
         });
         servers.add(own.clone());
         for known in &group.servers {
@@ -70,6 +74,7 @@ impl Observer {
             known: group.servers.len().saturating_sub(1),
             supervisor: group.supervisor,
             servers,
+            has_volatile_server: false,
             sentinels,
             infos: BTreeMap::new(),
             marks: BTreeMap::new(),
@@ -83,9 +88,11 @@ impl Observer {
             let deadline = Instant::now() + REPLY_TIMEOUT;
             self.servers.send();
             self.sentinels.send();
-            let replies = self.servers.receive(deadline).into_iter();
+            let replies = self.servers.receive(deadline);
+            self.has_volatile_server |= replies.values().any(|(_, _, is_volatile)| *is_volatile);
             (self.marks, self.infos) = replies
-                .map(|(name, (info, mark))| ((id(&info).to_owned(), mark), (name, info)))
+                .into_iter()
+                .map(|(name, (info, mark, _))| ((id(&info).to_owned(), mark), (name, info)))
                 .unzip();
             self.remember_replicas();
             self.views = self.sentinels.receive(deadline);
@@ -233,6 +240,7 @@ impl Observer {
             primary: primary.map(|info| read_primary(info, self.mark(info))),
             replicas: replicas.into_iter().map(replica).collect(),
             silent: silent.into_values().collect(),
+            has_volatile_server: self.has_volatile_server,
             layout: match self.supervisor {
                 Supervisor::Nobody => Layout::Plain,
                 Supervisor::Cluster(_) => Layout::Cluster,
@@ -286,6 +294,17 @@ fn discover(target: &Target) -> Result<Group> {
     };
     let complete = (0..2).find_map(|_| find().ok().filter(|group| !is_interrupted(group)));
     complete.map_or_else(find, Ok)
+}
+
+/// Whether `server` would restart empty, and could then be the primary. False if it hides its settings.
+fn is_volatile(server: &mut Server, info: &Info) -> Result<bool> {
+    if info.field("aof_enabled") == "1" || info.field("slave_priority") == "0" {
+        return Ok(false);
+    }
+    let settings = server.send(("CONFIG", "GET", "save", ON_TERM))?;
+    let on_term = text_field(&settings, ON_TERM).unwrap_or_default();
+    let has_no_save_points = text_field(&settings, "save").is_some_and(|points| points.is_empty());
+    Ok(has_no_save_points && !on_term.split(' ').any(|word| word == "save"))
 }
 
 pub(super) fn id(info: &Info) -> &str {

@@ -35,6 +35,8 @@ pub(super) struct Report {
     pub(super) replicas: Vec<Replica>,
     /// The replicas that replied only to earlier polls, with any mark that they showed.
     pub(super) silent: Vec<Replica>,
+    /// Whether the primary, or a replica that can be promoted, has no persistence.
+    pub(super) has_volatile_server: bool,
     pub(super) layout: Layout,
 }
 

@@ -42,6 +42,7 @@ impl Case {
                 }),
                 replicas: vec![REPLICA; replicas],
                 silent: Vec::new(),
+                has_volatile_server: false,
                 layout: Layout::Sentinels(vec![sentinel; 3]),
             },
             progress: Progress {
@@ -307,6 +308,10 @@ fn a_replica_of_a_stopping_shard_leaves_only_if_it_is_the_first() {
             case.progress.was_pausing = true;
         }, GiveUp(WholeShardPrimary)),
         ("the other has left", Case::lose_replica, Wait(WholeShardPrimary)),
+        ("the other has left, and a server has no persistence", |case| {
+            case.lose_replica();
+            case.report.has_volatile_server = true;
+        }, Wait(TooFewReplicas)),
         ("the other has an old hook", |case| case.report.replicas[0].mark = Mark::OldHook, Wait(WholeShardPrimary)),
         ("the primary has an old hook", |case| {
             case.lose_replica();

@@ -62,11 +62,15 @@ impl Report {
 
     /// Whether the primary accepts writes that no staying server would preserve. A replica with priority 0 preserves
     /// nothing, since it copies whichever other replica is promoted.
+    ///
+    /// A shard with a server that has no persistence never counts as stopping, so its servers wait for each other and
+    /// take turns. If they all stopped, that server could return first, and the others would copy its empty dataset.
     pub(in super::super) fn is_stopping_whole(&self) -> bool {
         let preserves = |one: &Replica| one.is_candidate && self.stays(*one);
         let would_preserve = |one: &Replica| one.is_candidate && one.mark == Mark::Staying;
         self.primary.as_ref().is_some_and(|primary| {
             primary.mark != Mark::Staying
+                && !self.has_volatile_server
                 && primary.connected >= self.needed
                 && !self.replicas.iter().any(preserves)
                 && self.count_silent(would_preserve) == 0
