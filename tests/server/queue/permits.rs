@@ -104,7 +104,10 @@ on_every_server! {
         let used = server.info_number("memory", "used_memory");
         assert!(most - ROOM / 2 < used && used < most + ROOM / 2, "{used} of {most}");
         assert_eq!(server.call("CONFIG SET maxmemory 1"), "OK");
-        assert_eq!(server.call(ask(199)).error_code(), Some("OOM"));
+        // For the same reason, any of the later waiters may have got its permits.
+        let replies = server.raw().pipeline((0..200).map(ask));
+        let (refused, granted): (Vec<_>, Vec<_>) = replies.iter().partition(|reply| reply.error_code() == Some("OOM"));
+        assert!(refused.len() > 100 && granted.iter().all(|reply| reply.as_int() > 0), "{replies:?}");
         assert!(server.call(ask(0)).as_int() > 0, "a granted request can still claim");
         assert_eq!(server.call("LOCK.RELEASE k 0"), 1);
     }

@@ -110,6 +110,9 @@ on_servers! {
         wait_voting(&wrong, 3);
         wait_held(&nodes, "holder", take(&right, "holder"));
         let mut first = waiter(&right, "first", &nodes);
+        // The corrected clock can still be behind by the time that a probe's reply took.
+        let apart = unix_micros() + 300_000;
+        wait_until("a time that the corrected clock can tell apart", || unix_micros() > apart);
         let _second = waiter(&wrong, "second", &nodes);
         assert_eq!(right.call("LOCK.QRELEASE k holder"), 1);
         token(&first.read());
