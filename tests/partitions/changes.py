@@ -1,4 +1,4 @@
-"""What an operator changes in a quorum between faults, as docs/operate/quorum-operations.md says."""
+"""An operator's changes to a quorum between faults, as in docs/operate/quorum-operations.md."""
 
 import faults
 

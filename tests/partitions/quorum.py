@@ -1,4 +1,4 @@
-"""A quorum as in docs/operate/quorum-operations.md: names, TLS, a user, and separate coordinators."""
+"""A quorum as in docs/operate/quorum-operations.md: names, TLS, a user, separate coordinators."""
 
 import signal
 import subprocess

@@ -1,6 +1,7 @@
 """The layouts with failover: a primary and two replicas, under Sentinels or as a shard.
 
-They have the settings of docs/operate/failures.md. Site N is the hosts serverN, watcherN and clientN.
+They have the settings of docs/operate/failures.md.
+Site N is the hosts serverN, watcherN and clientN.
 """
 
 import contextlib
