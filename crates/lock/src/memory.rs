@@ -32,6 +32,10 @@ pub struct ShareRow {
 
 /// An in-memory keyspace that records its side effects for tests to inspect.
 #[derive(Debug, Default)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent switches for tests"
+)]
 pub struct Memory {
     pub keys: BTreeMap<(i32, Vec<u8>), Value>,
     /// The keyspace notifications emitted so far.

@@ -211,7 +211,7 @@ impl Client for Blocked {
             WaitResult::NotGranted => inbox.told.push(Delivered::NotGranted(self.id)),
             WaitResult::Queued => inbox.told.push(Delivered::Queued(self.id)),
             WaitResult::Refused(Refusal::OtherPermits(_)) => {
-                inbox.told.push(Delivered::OtherPermits(self.id))
+                inbox.told.push(Delivered::OtherPermits(self.id));
             }
             WaitResult::Refused(refusal) => inbox.refused.push((self.id, refusal)),
         }
