@@ -1,7 +1,6 @@
 //! Finds a server's configuration file, and the running server that belongs to it.
 
 use super::login::{self, Outcome};
-use super::prerequisites::TOO_OLD;
 use super::settings::Settings;
 use crate::config::Config;
 use crate::connect::{Defaults, Node, Options, Target, in_parallel};
@@ -13,6 +12,9 @@ use crate::reply::{list_field, text_field};
 use crate::text::shown;
 use std::fs::File;
 use std::path::{self, Path, PathBuf};
+
+pub(super) const TOO_OLD: &str =
+    "The module needs Redis 7.0.6 or Valkey 8.1, or newer. Upgrade the server first.";
 
 /// Where the packages of Debian, Red Hat and Homebrew, and the images, keep the file.
 const USUAL_FILES: [&str; 8] = [

@@ -1,6 +1,6 @@
 //! Checks that a server can load the module, and keep its locks.
 
-use super::instance::Running;
+use super::instance::{Running, TOO_OLD};
 use super::plan::Plan;
 use crate::config::Config;
 use crate::deployment::Info;
@@ -8,9 +8,6 @@ use crate::text::shown;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-
-pub(super) const TOO_OLD: &str =
-    "The module needs Redis 7.0.6 or Valkey 8.1, or newer. Upgrade the server first.";
 
 /// The commands with which the module stores and replicates locks.
 const NEEDED_COMMANDS: [&str; 8] = [
