@@ -34,8 +34,7 @@ impl Backlog {
         loop {
             // A short lease can expire in the queue, so a check after the admission is not enough.
             let admitted = timeout(ttl / 6, &mut admission).await.ok().transpose()?;
-            let served = outage.service_time().saturating_sub(served_before);
-            let waited = outage.time_with_replies_since(began).min(served);
+            let waited = outage.time_with_replies_since(began, served_before);
             if waited > ttl / 6 {
                 self.warn(waited, ttl);
             }

@@ -55,15 +55,21 @@ impl Outage {
     /// The time from `began`, or from the end of a later outage, to the server's last reply. It is
     /// zero for one attempt timeout after an outage, because requests that were sent during the
     /// outage can occupy their slots for that long.
-    pub(super) fn time_with_replies_since(&self, began: Instant) -> Duration {
+    ///
+    /// Without a later outage, stalls are left out too. `served` is the
+    /// [`service_time`](Self::service_time) at `began`. That clock lags by a round trip when the
+    /// link has become slow, which a lease that has sat out an outage cannot afford.
+    pub(super) fn time_with_replies_since(&self, began: Instant, served: Duration) -> Duration {
         let state = locked(&self.0);
-        match (state.last_reply, state.recovered) {
-            _ if state.is_down => Duration::ZERO,
-            (Some(last), None) => last.saturating_duration_since(began),
-            (Some(last), Some(recovered)) if last > recovered + ATTEMPT_TIMEOUT => {
-                last.saturating_duration_since(began.max(recovered))
-            }
-            _ => Duration::ZERO,
+        let Some(last) = state.last_reply.filter(|_| !state.is_down) else {
+            return Duration::ZERO;
+        };
+        match state.recovered {
+            Some(recovered) if last <= recovered + ATTEMPT_TIMEOUT => Duration::ZERO,
+            Some(recovered) if recovered > began => last - recovered,
+            _ => last
+                .saturating_duration_since(began)
+                .min(state.service_time.saturating_sub(served)),
         }
     }
 
