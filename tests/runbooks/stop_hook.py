@@ -87,6 +87,10 @@ class ClusterWithSnapshots(Cluster):
     persistence = "save 3600 1"
 
 
+class SentinelSavingAtStop(Sentinel):
+    persistence = 'save ""\nshutdown-on-sigterm save'
+
+
 class SentinelWithoutPersistence(Sentinel):
     persistence = 'save ""'
 
@@ -355,6 +359,7 @@ WHOLE_SHARD = [
     *((reboots.reboot, layout) for layout in (Sentinel, SentinelWithSnapshots, SentinelOfFive)),
     *((reboots.reboot, layout) for layout in (Cluster, ClusterWithSnapshots)),
     *((reboots.reboot_a_second_apart, layout) for layout in (Sentinel, Cluster)),
+    (reboots.reboot, SentinelSavingAtStop),
     (reboots.reboot_without_client_list, Sentinel),
 ]
 # The same, but the outage takes about a lease or more, so the lock may expire.
