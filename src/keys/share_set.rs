@@ -5,7 +5,6 @@
 
 use super::key::{Holder, Holders, deadline};
 use crate::clock::wall_clock;
-use foldhash::HashSet;
 use lock::fence::Token;
 use lock::lease::Deadline;
 use lock::permits::Permits;
@@ -140,7 +139,7 @@ fn share_of(set: &KeyView<'_>, owner: Owner<'_>, now: UnixMillis) -> Option<(Dea
         // Go by the first permit, not by the summary. Expired permits are removed in order, so the share is whole if
         // that one is left. A summary can outlive its permits, and look valid to a server whose clock is behind.
         let permits = Summary::of_score(score)?.permits;
-        let first = share::permit(token_of(set, owner)?, 0);
+        let first = share::permits(token_of(set, owner)?, permits).next()?;
         (share::deadline_of_score(set.score(&first)?)?, permits)
     };
     (!deadline.has_expired(now)).then(|| (capped(set, deadline), permits))
@@ -152,11 +151,6 @@ fn several_of(set: &KeyView<'_>, owner: Owner<'_>) -> Option<(Token, Permits)> {
     Some((token_of(set, owner)?, summary.permits))
 }
 
-/// The `p:` members of a share with several permits.
-fn permit_members(token: Token, permits: Permits) -> impl Iterator<Item = Member> {
-    (0..permits.get()).map(move |index| share::permit(token, index))
-}
-
 /// The members that store the deadline of a share with several permits.
 fn lease_of_several(
     owner: Owner<'_>,
@@ -165,7 +159,10 @@ fn lease_of_several(
     permits: Permits,
 ) -> impl Iterator<Item = (f64, Member)> {
     let summary = Summary { deadline, permits };
-    permit_members(token, permits)
+    // Permits have equal scores, so the server compares their names. It compares the fewest if each is inserted before
+    // all others, and removed from the front.
+    share::permits(token, permits)
+        .rev()
         .map(move |permit| (share::exact(deadline.0), permit))
         .chain([(summary.score(), share::holder(owner))])
 }
@@ -387,7 +384,7 @@ pub(super) fn remove_share(set: &mut Key<'_>, owner: Owner<'_>) {
     let mut members = members_of_one(set, owner);
     members.push(share::holder(owner));
     if let Some((token, permits)) = several_of(set, owner) {
-        members.extend(permit_members(token, permits));
+        members.extend(share::permits(token, permits));
     }
     remove(set, &members);
 }
@@ -474,15 +471,20 @@ fn add(set: &mut Key<'_>, members: &[(f64, Member)]) {
 
 /// Removes members, or deletes the whole key if no share would remain.
 fn remove(set: &mut Key<'_>, members: &[Member]) {
-    // A linear search is the faster one for a few members, but quadratic for the permits of a large share.
-    let index: Option<HashSet<&[u8]>> =
-        (members.len() > DROPPED_AT_ONCE).then(|| members.iter().map(Member::as_slice).collect());
+    // The search below is quadratic. That suits a batch of single permits, with up to three members each, but not the
+    // permits of a large share.
+    if members.len() > 3 * DROPPED_AT_ONCE {
+        set.remove_members(members);
+        if first(set, deadlines(), Side::Lowest).is_some() {
+            move_deadline(set);
+        } else {
+            set.delete();
+        }
+        return;
+    }
     let mut has_others = false;
     set.walk(deadlines(), Side::Lowest, |member, _| {
-        has_others = !match &index {
-            Some(index) => index.contains(member),
-            None => members.iter().any(|removed| removed.as_slice() == member),
-        };
+        has_others = !members.iter().any(|removed| removed.as_slice() == member);
         !has_others
     });
     if has_others {

@@ -6,7 +6,7 @@
 //! o:<owner>                   deadline   when the owner's share expires, in Unix milliseconds
 //! t:<owner>                   -token     the share's fencing token
 //! r:<id length>:<id>:<owner>  -token     the id of the request that acquired the share, if it had one
-//! p:<token>:<index>           deadline   one permit of a share that has several, counting from 0
+//! p:<token>:<index>           deadline   one permit of a share that has several, counting from 000
 //! ```
 //!
 //! Deadlines have positive scores, tokens have negative scores, and the marker's score is zero. So a range query by
@@ -44,14 +44,20 @@ pub fn holder(owner: Owner<'_>) -> Member {
     join(HOLDER, owner)
 }
 
-/// One permit of the share with `token`, which has several.
-pub fn permit(token: Token, index: u16) -> Member {
-    let mut digits = itoa::Buffer::new();
-    let mut member = Member::from_slice(PERMIT);
-    member.extend_from_slice(digits.format(token.get()).as_bytes());
-    member.push(b':');
-    member.extend_from_slice(digits.format(index).as_bytes());
-    member
+/// The `p:` members of the share with `token`, which has several permits. The indexes have three digits, so the members
+/// come in the order of the sorted set.
+pub fn permits(token: Token, permits: Permits) -> impl DoubleEndedIterator<Item = Member> {
+    const _: () = assert!(MAX_PERMITS <= 1_000);
+    let mut prefix = Member::from_slice(PERMIT);
+    prefix.extend_from_slice(itoa::Buffer::new().format(token.get()).as_bytes());
+    prefix.push(b':');
+    (0..permits.get()).map(move |index| {
+        let mut member = Member::from_slice(&prefix);
+        for place in [100, 10, 1] {
+            member.push(b"0123456789"[usize::from(index / place % 10)]);
+        }
+        member
+    })
 }
 
 /// Whether this is a `p:` member.
@@ -203,7 +209,11 @@ mod tests {
     fn members_read_as_documented() {
         assert_eq!(holder(owner(b"a")).as_slice(), b"o:a");
         assert_eq!(token(owner(b"a")).as_slice(), b"t:a");
-        assert_eq!(permit(Token::MIN, 12).as_slice(), b"p:1:12");
+        let most = Permits::new(MAX_PERMITS.into()).expect("in range");
+        let all: Vec<Member> = permits(Token::MIN, most).collect();
+        assert_eq!(all.len(), 1_000);
+        assert_eq!(all[12].as_slice(), b"p:1:012");
+        assert!(all.is_sorted_by(|one, next| one < next));
         let id = RequestId::new(b"r:1").expect("in range");
         assert_eq!(request(id, owner(b"a:\0")).as_slice(), b"r:3:r:1:a:\0");
     }
@@ -337,7 +347,7 @@ mod tests {
                 holder(owner(&a)),
                 token(owner(&a)),
                 request(request_id(&id_a), owner(&a)),
-                permit(Token::MIN, 0),
+                permits(Token::MIN, Permits::ONE).next().expect("one"),
                 Member::from_slice(MARK),
             ];
             for (i, one) in members.iter().enumerate() {

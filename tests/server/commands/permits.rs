@@ -98,6 +98,22 @@ on_every_server! {
         }
     }
 
+    /// Small and large shares are removed in different ways.
+    fn a_release_restores_the_keys_expiry_or_deletes_the_key(flavour) {
+        let server = Server::start(flavour);
+        for permits in [2, 94, 95, 1_000] {
+            let take = |owner, ttl| server.call(format!("LOCK.ACQUIRE k {owner} {ttl} LIMIT 2000 PERMITS {permits}"));
+            assert!(take("a", LONG).as_int() > 0);
+            let deadline = server.call("PEXPIRETIME k");
+            assert!(take("b", 2 * LONG).as_int() > 0);
+            assert_eq!(server.call("LOCK.RELEASE k b"), 1);
+            assert_eq!(server.call("PEXPIRETIME k"), deadline);
+            assert_in_use(&server, permits);
+            assert_eq!(server.call("LOCK.RELEASE k a"), 1);
+            assert_eq!(server.call("EXISTS k"), 0);
+        }
+    }
+
     fn abandoned_permits_do_not_pile_up(flavour) {
         let server = Server::start(flavour);
         take_permits(&server, "other", 1, 1);
@@ -112,7 +128,7 @@ on_every_server! {
     fn a_share_that_has_lost_a_permit_is_not_renewed(flavour) {
         let server = Server::start(flavour);
         let token = take_permits(&server, "a", 5, 5);
-        assert_eq!(server.call(format!("ZREM k p:{token}:0")), 1);
+        assert_eq!(server.call(format!("ZREM k p:{token}:000")), 1);
         take_permits(&server, "b", 5, 1);
         assert_eq!(server.call(("LOCK.RENEW", "k", "a", LONG)), 0);
         assert_in_use(&server, 5);
@@ -121,7 +137,7 @@ on_every_server! {
     fn an_owner_may_be_named_like_a_permit(flavour) {
         let server = Server::start(flavour);
         let token = take_permits(&server, "a", 9, 2);
-        for owner in [format!("p:{token}:0"), format!("{token}:1")] {
+        for owner in [format!("p:{token}:000"), format!("{token}:001")] {
             take_permits(&server, &owner, 9, 1);
             assert_in_use(&server, 3);
             assert_eq!(server.call(("LOCK.RELEASE", "k", owner)), 1);

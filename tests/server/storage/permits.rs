@@ -43,15 +43,15 @@ on_every_server! {
         server.call(("LOCK.ACQUIRE", "k", "other", LONG, "SHARED"));
         let (mut stream, mut events) = (server.replication_stream(), server.events());
         let token = server.call("LOCK.ACQUIRE k a 50000 LIMIT 5 PERMITS 2").as_int();
-        let deadline: i64 = server.call(format!("ZSCORE k p:{token}:0")).as_text().parse().unwrap();
+        let deadline: i64 = server.call(format!("ZSCORE k p:{token}:000")).as_text().parse().unwrap();
         let summary = (i128::from(deadline) * 1_000 + 1) << 53;
         let summary: f64 = summary.to_string().parse().unwrap();
         assert_eq!(server.call("LOCK.RELEASE k a"), 1);
         let one = server.call("LOCK.ACQUIRE k a 50000 LIMIT 5 PERMITS 1").as_int();
         let writes = stream.writes(&server);
         let expected = [
-            format!("ZADD k {deadline} p:{token}:0 {deadline} p:{token}:1 {summary:e} o:a -{token} t:a"),
-            format!("ZREM k t:a o:a p:{token}:0 p:{token}:1"),
+            format!("ZADD k {deadline} p:{token}:001 {deadline} p:{token}:000 {summary:e} o:a -{token} t:a"),
+            format!("ZREM k t:a o:a p:{token}:000 p:{token}:001"),
             format!("ZADD k * o:a -{one} t:a"),
         ];
         assert_eq!(writes.len(), expected.len(), "{writes:?}");

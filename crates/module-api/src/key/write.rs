@@ -161,9 +161,17 @@ impl<'c> Key<'c> {
 
     /// Adds or updates sorted set members, like `ZADD key score member ...`.
     pub fn add_members<M: AsRef<[u8]>>(&mut self, members: &[(f64, M)]) {
-        let mut words = Vec::with_capacity(2 * members.len());
+        let mut words: Vec<OwnedStr> = Vec::with_capacity(2 * members.len());
+        let mut previous = None;
         for &(score, ref member) in members {
-            words.push(score_text(score));
+            // The permits of a share have one score, so they can share its string.
+            words.push(
+                if previous.replace(score.to_bits()) == Some(score.to_bits()) {
+                    words[words.len() - 2].clone()
+                } else {
+                    score_text(score)
+                },
+            );
             let member = OwnedStr::new(member.as_ref());
             // SAFETY: the handle is open for writing; the member is valid, and null stands for no options.
             unsafe {
