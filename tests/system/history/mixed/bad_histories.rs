@@ -88,6 +88,21 @@ impl Script {
         token
     }
 
+    /// Records that `owner` releases lock 0, and that the owner of `next` gets it with two holds. `next` is told.
+    fn pass_two_holds_to(&mut self, owner: &str, next: usize) {
+        let token = self.mint();
+        let record = What::Record {
+            key: 0,
+            token,
+            holds: 2,
+            owner: self.history.ops[next].owner.clone(),
+            request: None,
+            deadline: self.now + TTL,
+        };
+        self.release_and(owner, &[0], |script| script.event(record));
+        self.told(next, Outcome::Granted(token));
+    }
+
     /// Records a release of lock 0 that gets the reply `answer`. `ends` is its `TOKEN` or `REQID` option.
     fn release_by(&mut self, owner: &str, request: usize, ends: Named, answer: i64) -> usize {
         let op = self.op(owner, &[0], Kind::Release);
@@ -695,23 +710,42 @@ fn requests_of_one_owner_are_granted_together() {
         let gone = script.ask("a", &[0], untold, EVER);
         let other = script.ask("a", &[0], told, EVER);
         script.look(&[gone, other], false);
-        let token = script.mint();
-        script.release_and("b", &[0], |script| {
-            let deadline = script.now + TTL;
-            script.event(What::Record {
-                key: 0,
-                token,
-                holds: 2,
-                owner: "a".to_owned(),
-                request: None,
-                deadline,
-            });
-        });
+        script.pass_two_holds_to("b", other);
         script.told(gone, Outcome::Gone);
-        script.told(other, Outcome::Granted(token));
         script.look(&[], true);
         script.finds(None);
     }
+}
+
+/// Both grants have a hold whose reply was lost. Only the last request can explain that of the second grant.
+#[test]
+fn lost_re_entries_are_matched_to_their_own_grants() {
+    let mut script = Script::new();
+    for is_unblocked in [false, true] {
+        script.take("b", &[0], Mode::Exclusive);
+        let first = script.ask("a", &[0], Mode::Exclusive, EVER);
+        let lost = script.ask("a", &[0], Mode::Reentrant, EVER);
+        script.pass_two_holds_to("b", first);
+        if is_unblocked {
+            script.unblock(lost);
+        } else {
+            script.told(lost, Outcome::Gone);
+        }
+        script.pass(TTL + 1);
+        script.event(What::Deleted { key: 0 });
+    }
+    script.finds(None);
+}
+
+#[test]
+fn a_hold_from_before_its_re_entry_is_found() {
+    let mut script = Script::new();
+    script.take("b", &[0], Mode::Exclusive);
+    let first = script.ask("a", &[0], Mode::Exclusive, EVER);
+    script.pass_two_holds_to("b", first);
+    let late = script.ask("a", &[0], Mode::Reentrant, EVER);
+    script.told(late, Outcome::Gone);
+    script.finds(Some(Rule::Untold));
 }
 
 #[test]

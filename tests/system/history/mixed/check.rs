@@ -174,6 +174,8 @@ struct Grant {
     request: Option<usize>,
     unit: usize,
     at: usize,
+    /// The index of the last event that added a hold.
+    last_added: usize,
     is_shared: bool,
     /// For each lock, the hold count that was last written, and the total number of holds ever added.
     holds: BTreeMap<usize, (usize, usize)>,
@@ -328,7 +330,10 @@ impl<'h> Checker<'h> {
                 }
                 grant.is_split |= !grant.holds.contains_key(&key) && grant.unit != event.unit;
                 let (now, ever) = grant.holds.entry(key).or_insert((0, 0));
-                *ever += holds.saturating_sub(*now);
+                if holds > *now {
+                    *ever += holds - *now;
+                    grant.last_added = at;
+                }
                 *now = holds;
                 continue;
             }
@@ -343,6 +348,7 @@ impl<'h> Checker<'h> {
                     request,
                     unit: event.unit,
                     at,
+                    last_added: at,
                     is_shared,
                     holds: BTreeMap::from([(key, (holds, holds))]),
                     is_split: false,
@@ -424,6 +430,10 @@ impl<'h> Checker<'h> {
             }
         }
         let (untold, maybe) = self.find_untold(grant, missed)?;
+        // A request that is only a guess for this grant may be the one that explains a later grant.
+        if maybe.is_empty() {
+            missed.retain(|(_, op)| !untold.contains(op));
+        }
         let all = || grant.told.iter().chain(&untold);
         let first = all()
             .filter(|op| self.is_for_all(grant, **op) && self.came_before(grant, **op))
@@ -464,7 +474,7 @@ impl<'h> Checker<'h> {
     fn find_untold(
         &self,
         grant: &Grant,
-        missed: &mut BTreeSet<(usize, usize)>,
+        missed: &BTreeSet<(usize, usize)>,
     ) -> Result<(Vec<usize>, Vec<usize>), Violation> {
         let ops = self.ops();
         let is_for_all = |op: &usize| self.is_for_all(grant, *op);
@@ -507,6 +517,8 @@ impl<'h> Checker<'h> {
                         .is_some_and(|(by, _)| self.began[by] < Some(grant.at));
                     ops[*op].keys.contains(key)
                         && !is_gone
+                        && !untold.contains(op)
+                        && self.began[*op] < Some(grant.last_added)
                         && ops[*op].mode().is_some_and(Mode::is_shared) == grant.is_shared
                         && ops[*op].mode().map(Mode::permits)
                             == Some(self.history.events[grant.at].what.permits())
@@ -519,18 +531,12 @@ impl<'h> Checker<'h> {
                                 && came_before(op)
                         }
                 };
-                let all: Vec<(usize, usize)> =
-                    missed.iter().filter(|(_, op)| fits(op)).copied().collect();
+                let all: Vec<usize> = missed.iter().map(|(_, op)| *op).filter(fits).collect();
                 if all.len() > 1 {
-                    maybe.extend(all.iter().map(|(_, op)| *op));
+                    maybe.extend(&all);
                 }
-                // Pick the candidate that was unblocked or killed first. The others stayed in the queue longer, so they
-                // may be needed to explain later grants.
-                let found = all.into_iter().min_by_key(|(began, op)| {
-                    let end = ops[*op].sent_away.and_then(|(by, _)| self.began[by]);
-                    (end.unwrap_or(usize::MAX), *began)
-                });
-                let Some(found) = found else {
+                // Pick the candidate that arrived first, since any of the others can then be a re-entry behind it.
+                let Some(&found) = all.first() else {
                     // No request explains this hold, which is a violation. Report it as a partial grant if it could
                     // belong to a request for more locks whose reply was lost.
                     let wanted_more = ops.iter().enumerate().any(|(op, wanted)| {
@@ -548,8 +554,7 @@ impl<'h> Checker<'h> {
                     };
                     return self.wrong(rule, grant.at, "nobody was told");
                 };
-                missed.remove(&found);
-                untold.push(found.1);
+                untold.push(found);
             }
         }
         Ok((untold, maybe))
