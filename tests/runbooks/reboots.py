@@ -70,9 +70,28 @@ def slow_restarts_at_once(shard, systemd):
         list(threads.map(restart, shard.servers))
 
 
-def reboot(shard, systemd, stagger_s=0):
+def drop_persistence(server):
+    server.call("CONFIG", "SET", "appendonly", "no", "save", "")
+    server.call("CONFIG", "REWRITE")
+
+
+def slow_restarts_with_one_volatile_replica(shard, systemd):
+    drop_persistence(shard.servers[2])
+    slow_restarts_at_once(shard, systemd)
+
+
+def reboot_with_a_volatile_spare(shard, systemd):
+    """A replica with priority 0 is never promoted, so the promise holds without its persistence."""
+    spare = shard.servers[2]
+    spare.call("CONFIG", "SET", "replica-priority", 0)
+    drop_persistence(spare)
+    reboot(shard, systemd, replicas=shard.servers[1:2])
+    spare.start_again()
+
+
+def reboot(shard, systemd, stagger_s=0, replicas=None):
     """Every server has stored every write, so it does not matter which of them is back first."""
-    primary, *replicas = shard.servers
+    primary, replicas = shard.servers[0], replicas or shard.servers[1:]
     stop_hosts(shard, systemd, stagger_s=stagger_s)
     primary.start_again()
     wanted = stored_writes(shard, primary)

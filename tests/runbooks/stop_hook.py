@@ -351,6 +351,7 @@ CHEAP = [
     (reboots.the_primary_stays, Sentinel),
     (reboots.slow_restarts_at_once, SentinelWithoutPersistence),
     (reboots.slow_restarts_at_once, ClusterWithoutPersistence),
+    (reboots.slow_restarts_with_one_volatile_replica, Sentinel),
     (reboots.hooks_die_during_their_pause, Sentinel),
     (reboots.a_waiting_replica_ends_its_pause, Sentinel),
 ]
@@ -360,6 +361,7 @@ WHOLE_SHARD = [
     *((reboots.reboot, layout) for layout in (Cluster, ClusterWithSnapshots)),
     *((reboots.reboot_a_second_apart, layout) for layout in (Sentinel, Cluster)),
     (reboots.reboot, SentinelSavingAtStop),
+    (reboots.reboot_with_a_volatile_spare, Sentinel),
     (reboots.reboot_without_client_list, Sentinel),
 ]
 # The same, but the outage takes about a lease or more, so the lock may expire.
@@ -401,6 +403,7 @@ QUICK = [
     (barred_replicas, Cluster, "valkey"),
     (reboots.slow_restarts_at_once, SentinelWithoutPersistence, "redis"),
     (reboots.reboot, Sentinel, "redis"),
+    (reboots.reboot_with_a_volatile_spare, Sentinel, "valkey"),
     (reboots.reboot, ClusterWithSnapshots, "valkey"),
 ]
 
