@@ -170,6 +170,8 @@ def one_server(options, has_tls):
         reader.call("SET data kept")
         install_and_restart_no_server(reader, options.package)
         refusals_under_systemd(reader)
+        # The page asks for a backup first. The counter's writes come after it.
+        reader.call("SAVE")
         with counting(everybody):
             plan = reader.follow("setup.md", "redis-lock setup\n")
             assert "sudo systemctl restart redis-server" in plan, plan

@@ -76,6 +76,8 @@ def cases():
         (first_installation.persistence_of_replicas, redis),
         *((set_up.unsafe_restarts, server) for server in (oldest, valkey)),
         *((set_up.doctor_finds_leftovers, server) for server in (oldest, redis, valkey)),
+        *((set_up.doubtful_snapshots, server) for server in (oldest, valkey)),
+        (set_up.no_wildcard_includes_a_backup, redis),
         (set_up.a_crash_frees_no_lock, redis),
         (set_up.files_keep_their_form, oldest),
         (set_up.adds_only_what_is_missing, redis),

@@ -194,6 +194,7 @@ def unsafe_restarts(options, flavour):
         output = assert_refused(options, server, "neither snapshots")
         command, line = re.search(r'send (.*) "3600 1", and append (.*) to the', output).groups()
         server.call(*command.split(), "3600 1")
+        assert f"by {line}. " in assert_refused(options, server, "would not after this restart")
         server.add_line(line)
         server.call("CONFIG", "SET", "shutdown-on-sigterm", "nosave")
         assert_refused(options, server, "CONFIG SET shutdown-on-sigterm default")
@@ -210,12 +211,6 @@ def unsafe_restarts(options, flavour):
 
     with stock(flavour, 'save ""') as server:
         assert apply(options, server, "--force")[0] == [LIMITED, "tcp-keepalive 20"]
-
-    with stock(flavour) as server:
-        (server.home / "dump.rdb").mkdir()
-        server.call("BGSAVE")
-        wait_until("it fails", lambda: "err" in server.info("persistence").values())
-        assert_refused(options, server, "last snapshot failed")
 
     with stock(flavour, "rdb-key-save-delay 1000000") as server:
         server.call("CONFIG", "SET", "appendonly", "yes")
@@ -251,6 +246,45 @@ def unsafe_restarts(options, flavour):
         assert "may have rights" not in configure(options, server, "setup")
         server.call("ACL", "SETUSER", "shop", "+set")
         assert "may have rights that are not saved: shop" in configure(options, server, "setup")
+
+
+def doubtful_snapshots(options, flavour):
+    for line, change in (
+        ("shutdown-on-sigterm now nosave", "default"),
+        ('save ""\nshutdown-on-sigterm default', "save"),
+    ):
+        with stock(flavour, line) as server:
+            server.call("CONFIG", "SET", "shutdown-on-sigterm", change)
+            output = assert_refused(options, server, "would not after this restart")
+            edit(server, line.splitlines()[-1], re.search(r"line in \S+ by (.*?)\. ", output)[1])
+            assert_comes_back(options, server)
+            server.call("SET", "later", 1)
+            restart(server)
+            assert server.call("GET", "later") == b"1"
+
+    with stock(flavour, "shutdown-on-sigint nosave") as server:
+        assert "Stop it with SIGTERM" in configure(options, server, "setup")
+        assert_comes_back(options, server)
+        server.add_line("preload-file rdb:/backup.rdb")
+        assert "With preload-file" in configure(options, server, "setup")
+
+    with stock(flavour) as server:
+        (server.home / "dump.rdb").mkdir()
+        assert "Send BGSAVE" in configure(options, server, "setup")
+        server.call("BGSAVE")
+        wait_until("it fails", lambda: "err" in server.info("persistence").values())
+        assert_refused(options, server, "last snapshot failed")
+        (server.home / "dump.rdb").rmdir()
+        server.call("SAVE")
+        assert not re.search("BGSAVE|SIGINT|preload", configure(options, server, "setup"))
+        assert_comes_back(options, server)
+
+
+def no_wildcard_includes_a_backup(options, flavour):
+    with stock(flavour) as server:
+        (server.home / "server.conf.local").touch()
+        server.add_line(f"include {file_of(server)}.*")
+        assert_comes_back(options, server)
 
 
 def unsaved_role(options, flavour):

@@ -34,7 +34,7 @@ pub(super) fn check(config: &Config, running: &mut Running, plan: &mut Plan) {
 }
 
 /// Tells the operator to make the configuration say `line` for the setting `name`.
-fn remedy(config: &Config, running: &Running, name: &str, line: &str) -> String {
+pub(super) fn remedy(config: &Config, running: &Running, name: &str, line: &str) -> String {
     let step = match config.last(name) {
         Some(old) => format!("Replace the {name} line {} by {line}.", config.place(old)),
         None => format!("Append {line} to {}.", shown(&config.path)),

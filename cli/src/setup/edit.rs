@@ -1,6 +1,6 @@
 //! Creates, replaces and deletes files: all of them or none, and with a backup of each.
 
-use crate::config::{File as ConfigFile, Origin};
+use crate::config::File as ConfigFile;
 use crate::failure::{Failure, Result, report};
 use crate::text::shown;
 use rustix::fs::{XattrFlags, fremovexattr, fsetxattr, getxattr, listxattr};
@@ -23,8 +23,6 @@ pub(super) struct Edit {
     content: Option<Vec<u8>>,
     /// `None` keeps the owner and mode of the existing file.
     access: Option<Access>,
-    /// Whether the backup's name starts with a dot, so that an `include` with a wildcard does not load it.
-    hides_backup: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -40,7 +38,6 @@ impl Edit {
             expected: Some(file.bytes.clone()),
             content: Some(content),
             access: None,
-            hides_backup: file.origin != Origin::MainFile,
         }
     }
 
@@ -60,7 +57,6 @@ impl Edit {
             expected: None,
             content: None,
             access: None,
-            hides_backup: false,
         }
     }
 
@@ -86,11 +82,7 @@ impl Edit {
         let time = humantime::format_rfc3339_micros(SystemTime::now())
             .to_string()
             .replace(['-', ':'], "");
-        let backup = beside(
-            &real,
-            if self.hides_backup { "." } else { "" },
-            &format!(".{time}.bak"),
-        );
+        let backup = hidden_beside(&real, &format!(".{time}.bak"));
         write_new(&backup, &bytes, |file| copy_access(&real, file))?;
         Ok(Some(backup))
     }
@@ -192,7 +184,7 @@ fn replace(
     content: &[u8],
     set_access: impl FnOnce(&File) -> io::Result<()>,
 ) -> io::Result<()> {
-    let temporary = beside(path, ".", &format!(".{}.tmp", process::id()));
+    let temporary = hidden_beside(path, &format!(".{}.tmp", process::id()));
     write_new(&temporary, content, set_access)?;
     fs::rename(&temporary, path).inspect_err(|_| drop(fs::remove_file(&temporary)))?;
     File::open(path.parent().unwrap_or(path))?.sync_all()
@@ -255,8 +247,9 @@ fn create_folder_of(path: &Path) -> io::Result<()> {
     }
 }
 
-fn beside(path: &Path, prefix: &str, suffix: &str) -> PathBuf {
-    let mut name = OsString::from(prefix);
+/// The name starts with a dot, so that an `include` with a wildcard does not load the file.
+fn hidden_beside(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = OsString::from(".");
     name.push(path.file_name().unwrap_or_default());
     name.push(suffix);
     path.with_file_name(name)
@@ -265,6 +258,7 @@ fn beside(path: &Path, prefix: &str, suffix: &str) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Origin;
 
     fn change(path: &Path) -> Edit {
         fs::write(path, "old").unwrap();

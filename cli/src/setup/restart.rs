@@ -4,6 +4,7 @@ use super::differences;
 use super::instance::Running;
 use super::plan::Plan;
 use crate::config::Config;
+use crate::config::words::Word;
 use crate::deployment::Info;
 use crate::doctor;
 use crate::reply::info_lines;
@@ -11,6 +12,8 @@ use crate::text::shown;
 
 pub(super) const NEEDS_ROOT: &str =
     "run this command as root on the server's host, or as its user in its container.";
+
+const ON_TERM: &str = "shutdown-on-sigterm";
 
 pub(super) fn check(config: &Config, running: &mut Running, plan: &mut Plan) {
     check_persistence(config, running, plan);
@@ -46,33 +49,14 @@ pub(super) fn check_stopped(config: &Config, plan: &mut Plan) {
 }
 
 fn check_persistence(config: &Config, running: &Running, plan: &mut Plan) {
-    let Running { info, settings, .. } = running;
+    let info = &running.info;
     let has_file = info.field("aof_enabled") == "1";
-    let at_stop = settings
-        .get("shutdown-on-sigterm")
-        .unwrap_or_else(|| config.value_or("shutdown-on-sigterm", ""));
-    let says = |word: &str| {
-        at_stop
-            .split(' ')
-            .any(|flag| flag.eq_ignore_ascii_case(word))
-    };
-    let has_snapshots = settings
-        .get("save")
-        .map_or(config.has_snapshots(), |points| !points.is_empty());
-    let saves_at_stop = says("save") || has_snapshots && !says("nosave");
     // A replica that is in sync gets its data back from its primary.
     if !has_file && has_data(info) && !info.is_linked() {
-        let is_known = settings.get("save").is_some();
-        if !saves_at_stop {
-            plan.refuse(unsaved_data(says("nosave"), is_known));
-        } else if !is_known && plan.next_step.is_some() {
-            // The file may have got its `save` line since the server was started.
-            plan.next_step = Some(
-                "Stop the server with SHUTDOWN SAVE, and start it again. A plain restart saves the data only if the \
-                 server was started with the file's save lines, which cannot be checked."
-                    .to_owned(),
-            );
-        }
+        check_final_snapshot(config, running, plan);
+    }
+    if config.path_of("preload-file").is_some() {
+        plan.warn("With preload-file, a restart loads that file instead of the server's data. Delete that line to keep the data.");
     }
     for (field, what) in [
         ("rdb_last_bgsave_status", "snapshot"),
@@ -95,6 +79,64 @@ fn check_persistence(config: &Config, running: &Running, plan: &mut Plan) {
     if is_set("loading") {
         plan.refuse("The server is still loading its data. Wait until it has finished.");
     }
+}
+
+/// Checks a server whose data survives the restart only in the snapshot that it writes when it stops.
+fn check_final_snapshot(config: &Config, running: &Running, plan: &mut Plan) {
+    let Running { info, settings, .. } = running;
+    let saved = |name| {
+        let words = config.last(name).into_iter().flat_map(|line| &line.values);
+        words.map(Word::text).collect::<Vec<_>>().join(" ")
+    };
+    let current = |name| settings.get(name).unwrap_or_else(|| saved(name));
+    let points = settings.get("save");
+    let has_snapshots = points
+        .as_ref()
+        .map_or(config.has_snapshots(), |points| !points.is_empty());
+    let on_term = current(ON_TERM);
+    if !saves_at_stop(has_snapshots, &on_term) {
+        return plan.refuse(unsaved_data(has_flag(&on_term, "nosave"), points.is_some()));
+    }
+    if !saves_at_stop(config.has_snapshots(), &saved(ON_TERM)) {
+        let lacks_points = has_snapshots && !config.has_snapshots();
+        let name = if lacks_points { "save" } else { ON_TERM };
+        let line = format!("{name} {}", current(name));
+        plan.refuse(format!(
+            "The server saves when it stops, but would not after this restart. The next one would then lose writes, \
+             and load an old snapshot. {}",
+            differences::remedy(config, running, name, &line)
+        ));
+    }
+    if !saves_at_stop(has_snapshots, &current("shutdown-on-sigint")) {
+        plan.warn(
+            "The server does not save at SIGINT or Ctrl-C. Stop it with SIGTERM or SHUTDOWN SAVE.",
+        );
+    }
+    if info.field("rdb_saves") == "0" && info.field("rdb_changes_since_last_save") != "0" {
+        plan.skip(
+            "whether the server can write a snapshot",
+            "it has tried none so far. Send BGSAVE, and run this command again when that has ended.",
+        );
+    }
+    if points.is_none() && plan.next_step.is_some() {
+        // The file may have got its `save` line since the server was started.
+        plan.next_step = Some(
+            "Stop the server with SHUTDOWN SAVE, and start it again. A plain restart saves the data only if the \
+             server was started with the file's save lines, which cannot be checked."
+                .to_owned(),
+        );
+    }
+}
+
+/// `flags` is the value of `shutdown-on-sigterm` or `shutdown-on-sigint`.
+fn saves_at_stop(has_snapshots: bool, flags: &str) -> bool {
+    has_flag(flags, "save") || has_snapshots && !has_flag(flags, "nosave")
+}
+
+fn has_flag(flags: &str, wanted: &str) -> bool {
+    flags
+        .split(' ')
+        .any(|flag| flag.eq_ignore_ascii_case(wanted))
 }
 
 /// Never advises a snapshot without save points. It would be loaded again at every later start, with keys long deleted.

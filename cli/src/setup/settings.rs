@@ -9,7 +9,7 @@ pub(super) const MAX_TTL: &str = "lock.max-ttl";
 pub(super) const MIN_REPLICAS: &str = "min-replicas-to-write";
 pub(super) const MAX_LAG: &str = "min-replicas-max-lag";
 
-const PATTERNS: &str = "append* save shutdown-on-sigterm dir dbfilename databases cluster-* masterauth masteruser \
+const PATTERNS: &str = "append* save shutdown-on-* dir dbfilename databases cluster-* masterauth masteruser \
                         tls-replication min-replicas-* tcp-keepalive lock.max-ttl";
 
 pub(super) struct Settings {
