@@ -122,6 +122,9 @@ def reboot_and_the_first_is_promoted(shard, systemd):
     if isinstance(shard, Monitored):
         await_announcement(shard, first)
     else:
+        # The cluster may replace the primary just after its return, also without the hook. That
+        # loses the writes of that moment, so only those from before the stop count.
+        systemd.last_counted_write = time.monotonic()
         time.sleep(shard.timeout_s + BOOT_S)
     for server in stopped:
         if server is not first:
