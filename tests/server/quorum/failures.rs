@@ -169,10 +169,13 @@ on_every_server! {
         let slow = pause(&quorum[3..]);
         let first = take(&quorum[0], "o");
         wait_held(&quorum[..3], "o", first);
-        assert!(ask(&quorum[1], "x").is_nil());
         assert!(quorum[2].call(("LOCK.QRENEW", "k", "o", LONG)).as_int() > 0);
         drop(slow);
         wait_held(&quorum, "o", first);
+        // A rival asks only now. A slow node may read its vote first, and would then refuse the holder's.
+        let slow = pause(&quorum[3..]);
+        assert!(ask(&quorum[1], "x").is_nil());
+        drop(slow);
         let slow = pause(&quorum[..2]);
         assert_eq!(quorum[4].call(("LOCK.QRELEASE", "k", "o", "TOKEN", first)), 1);
         drop(slow);
