@@ -933,8 +933,9 @@ on_every_server! {
         }
     }
 
+    /// Has no replica, whose pings make the server allocate memory at some point.
     fn reading_a_setting_costs_no_memory(flavour) {
-        let server = Server::start(flavour);
+        let server = Server::build(flavour).without_follower().start();
         let memory_after = |count| {
             let mut client = server.raw();
             for _ in 0..count / 100 {
