@@ -53,9 +53,8 @@ pub fn permits(token: Token, permits: Permits) -> impl DoubleEndedIterator<Item 
     prefix.push(b':');
     (0..permits.get()).map(move |index| {
         let mut member = Member::from_slice(&prefix);
-        for place in [100, 10, 1] {
-            member.push(b"0123456789"[usize::from(index / place % 10)]);
-        }
+        // Dropping the leading 1 leaves the index with its zeros.
+        member.extend(itoa::Buffer::new().format(1_000 + index).bytes().skip(1));
         member
     })
 }

@@ -165,13 +165,9 @@ impl<'c> Key<'c> {
         let mut previous = None;
         for &(score, ref member) in members {
             // The permits of a share have one score, so they can share its string.
-            words.push(
-                if previous.replace(score.to_bits()) == Some(score.to_bits()) {
-                    words[words.len() - 2].clone()
-                } else {
-                    score_text(score)
-                },
-            );
+            let is_same = previous.replace(score.to_bits()) == Some(score.to_bits());
+            let shared = words.iter().nth_back(1).filter(|_| is_same).cloned();
+            words.push(shared.unwrap_or_else(|| score_text(score)));
             let member = OwnedStr::new(member.as_ref());
             // SAFETY: the handle is open for writing; the member is valid, and null stands for no options.
             unsafe {
