@@ -738,6 +738,23 @@ fn lost_re_entries_are_matched_to_their_own_grants() {
 }
 
 #[test]
+fn more_grants_than_lost_requests_are_found() {
+    for (grants, expected) in [(2, None), (3, Some(Rule::Untold))] {
+        let mut script = Script::new();
+        let lost = [(); 2].map(|()| script.ask("a", &[0], Mode::Exclusive, EVER));
+        for _ in 0..grants {
+            script.grant(lost[0]);
+            script.pass(TTL + 1);
+            script.event(What::Deleted { key: 0 });
+        }
+        for op in lost {
+            script.told(op, Outcome::Gone);
+        }
+        script.finds(expected);
+    }
+}
+
+#[test]
 fn a_hold_from_before_its_re_entry_is_found() {
     let mut script = Script::new();
     script.take("b", &[0], Mode::Exclusive);

@@ -433,6 +433,9 @@ impl<'h> Checker<'h> {
         // A request that is only a guess for this grant may be the one that explains a later grant.
         if maybe.is_empty() {
             missed.retain(|(_, op)| !untold.contains(op));
+        } else if untold.len() == 1 && self.guesses_among(&maybe) + 1 >= maybe.len() {
+            // With as many holds as candidates, each of them has got one, whichever that was.
+            missed.retain(|(_, op)| !maybe.contains(op));
         }
         let all = || grant.told.iter().chain(&untold);
         let first = all()
@@ -452,6 +455,16 @@ impl<'h> Checker<'h> {
         }
         (grant.first, grant.untold, grant.maybe) = (first, untold, maybe);
         Ok(())
+    }
+
+    /// The number of grants so far with one hold that only a request among `candidates` can explain.
+    fn guesses_among(&self, candidates: &[usize]) -> usize {
+        let is_among = |grant: &&Grant| {
+            grant.untold.len() == 1
+                && !grant.maybe.is_empty()
+                && grant.maybe.iter().all(|op| candidates.contains(op))
+        };
+        self.grants.values().filter(is_among).count()
     }
 
     /// Whether `op` requests exactly the locks of `grant`.
