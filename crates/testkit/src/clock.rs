@@ -29,6 +29,21 @@ impl Server {
         self.call(("PEXPIRETIME", key.to_word())).as_int()
     }
 
+    /// Asserts that `key` has a lease of `ttl` milliseconds that began with the grant of `token`.
+    ///
+    /// A token is the time of its grant in microseconds. But grants in one turn of the event loop get consecutive
+    /// tokens, so a token can fall in the millisecond after its lease began.
+    #[track_caller]
+    pub fn assert_lease(&self, key: &str, token: i64, ttl: i64) {
+        const GRANTS_PER_TURN: i64 = 10;
+        let earliest = (token - GRANTS_PER_TURN) / 1_000 - self.flavour().clock_ahead_ms();
+        let began = self.deadline(key) - ttl;
+        assert!(
+            (earliest..=token / 1_000).contains(&began),
+            "the lease of {key} began at {began}, but its token is {token}"
+        );
+    }
+
     /// Runs `action`, and asserts that it gave `key` a lease of `ttl` milliseconds. The lease may start at any time
     /// during the action, so the machine's speed does not matter.
     pub fn leased<R>(&self, key: impl ToWord, ttl: i64, action: impl FnOnce() -> R) -> R {

@@ -52,9 +52,8 @@ pub fn granted(server: &Server, client: &mut Raw, owner: &str) -> i64 {
         owners.len() == 2 && owners[0] == owner && owners[1] == 1,
         "{info:?}"
     );
-    // The lease must start when the lock is granted, not when it was requested. In these tests, the token is the time
-    // of the grant in microseconds, so the key must expire `LONG` ms after that time.
-    assert_eq!(server.call("PEXPIRETIME k"), token / 1_000 + LONG);
+    // The lease must start when the lock is granted, not when it was requested.
+    server.assert_lease("k", token, LONG);
     token
 }
 

@@ -37,7 +37,7 @@ fn assert_granted(server: &Server, keys: &str, owner: &str, token: i64) {
     for key in keys.split(' ') {
         let record = format!("lk1:{token}:1:{owner}");
         assert_eq!(server.call(("GET", key)), record.as_str(), "{key}");
-        assert_eq!(server.deadline(key), token / 1_000 + LONG, "{key}");
+        server.assert_lease(key, token, LONG);
     }
 }
 
@@ -654,7 +654,7 @@ on_every_server! {
         release(&server, "x {x}y", "a");
         let token = granted(&server, &mut b, "x {x}y", "b");
         assert!(!c.has_reply());
-        let at = token / 1_000 + LONG;
+        let at = server.deadline("x");
         let writes = stream.writes(&server);
         // The release frees `x` first. The waiter `b` still lacks `{x}y`, so `x` is just deleted. Freeing `{x}y` then
         // grants both locks to `b`, with one `SET` each.
@@ -846,7 +846,7 @@ on_every_server! {
                     *info.field("owners") == Reply::Array(vec![Reply::bulk("m"), Reply::Int(holds)])
                 })
             });
-            assert_eq!(server.deadline("{x}y"), token / 1_000 + 900_000);
+            server.assert_lease("{x}y", token, 900_000);
             for _ in 0..holds {
                 assert!(!stranger.has_reply());
                 release(&server, "x {x}y", "m");
@@ -976,7 +976,7 @@ on_every_server! {
             let token = granted(&server, &mut first, "x {x}y", "m");
             assert!(!second.has_reply());
             let writes = stream.writes(&server);
-            let set = |key| format!("SET {key} lk1:{token}:1:m PXAT {}", token / 1_000 + LONG);
+            let set = |key| format!("SET {key} lk1:{token}:1:m PXAT {}", server.deadline("x"));
             assert_eq!(writes.len(), 5, "{change}: {writes:?}");
             let sets = &writes[2..4];
             for key in ["x", "{x}y"] {

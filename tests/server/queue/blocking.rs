@@ -138,7 +138,7 @@ on_every_server! {
             assert_eq!(server.call(free), 1);
             let token = b.read().as_int();
             assert!(token >= time.int(0) * 1_000_000 + time.int(1), "{token}, {time}");
-            assert_eq!(server.call("PEXPIRETIME k"), token / 1_000 + 50_000, "{free}");
+            server.assert_lease("k", token, 50_000);
             release_last(&server, "k", "b");
         }
         assert_nobody_waits(&server);
@@ -574,7 +574,8 @@ on_every_server! {
         let token = waiting[0].read().as_int();
         assert_eq!(waiting[3].read(), token);
         // Both `LOCK.RACQUIRE` requests of `b` were granted in one write, with two holds and the longer of their ttls.
-        let write = format!("SET k lk1:{token}:2:b PXAT {}", token / 1_000 + 900_000);
+        server.assert_lease("k", token, 900_000);
+        let write = format!("SET k lk1:{token}:2:b PXAT {}", server.deadline("k"));
         assert_eq!(stream.writes(&server), [write.as_str()]);
         // The `LOCK.ACQUIRE` of `b` is not re-entrant, so it stays queued although `b` now holds the lock.
         assert_eq!(queue(&server, "k"), "c b");

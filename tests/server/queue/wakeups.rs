@@ -389,7 +389,7 @@ on_every_server! {
         let record = server.call("GET k");
         let token = granted(&server, &mut client, "b");
         let writes = stream.writes(&server);
-        let write = format!("SET k {} PXAT {}", record.as_text(), token / 1_000 + LONG);
+        let write = format!("SET k {} PXAT {}", record.as_text(), server.deadline("k"));
         assert_eq!(writes, [write.as_str()]);
     }
 

@@ -254,7 +254,7 @@ on_every_server! {
 
         let [token] = hand_over(&server, "a", [&mut writer]);
         let deadline = server.deadline("k");
-        assert_eq!(deadline, token / 1_000 + 200_000);
+        server.assert_lease("k", token, 200_000);
         let record = format!("SET k lk1:{token}:1:w PXAT {deadline}");
         let writes = shown(&onlooker.stream.writes(&server));
         assert_eq!(writes, in_transaction(vec!["DEL k".to_owned(), record]));
