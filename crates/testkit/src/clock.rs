@@ -24,6 +24,12 @@ pub fn unix_millis() -> i64 {
 }
 
 impl Server {
+    /// An upper bound of the Unix time that this server has read so far, in milliseconds. It exceeds the machine's
+    /// time by [`Flavour::clock_ahead_ms`](crate::Flavour::clock_ahead_ms).
+    pub fn latest_millis(&self) -> i64 {
+        unix_millis() + self.flavour().clock_ahead_ms()
+    }
+
     /// When `key` expires, in unix milliseconds; -1 for never, -2 when there is no such key.
     pub fn deadline(&self, key: impl ToWord) -> i64 {
         self.call(("PEXPIRETIME", key.to_word())).as_int()
@@ -49,7 +55,7 @@ impl Server {
     pub fn leased<R>(&self, key: impl ToWord, ttl: i64, action: impl FnOnce() -> R) -> R {
         let before = unix_millis();
         let result = action();
-        let after = unix_millis();
+        let after = self.latest_millis();
         let deadline = self.deadline(key);
         assert!(
             (before + ttl..=after + ttl).contains(&deadline),

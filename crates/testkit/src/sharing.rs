@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::waiters::LONG;
-use crate::{Reply, Server, ToWord, unix_millis, wait_until};
+use crate::{Reply, Server, ToWord, latest_server_micros, unix_millis, wait_until};
 
 /// Acquires the lock `k` in shared mode with a long lease, and returns the token.
 pub fn share(server: &Server, owner: &str) -> i64 {
@@ -65,7 +65,7 @@ pub fn assert_expires_with_the_last(server: &Server) {
 
 /// Waits until any existing lease of at most `ttl` milliseconds has expired.
 pub fn outwait(ttl: i64) {
-    let begun = unix_millis();
+    let begun = latest_server_micros() / 1_000;
     wait_until("leases to expire", || unix_millis() > begun + ttl);
 }
 

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 
 use uuid::{Uuid, Version};
 
+use testkit::sharing::outwait;
 use testkit::{
     Reply, Server, latest_server_micros, on_every_server, unix_micros, unix_millis, wait_until,
 };
@@ -18,12 +19,6 @@ fn record(token: i64, holds: u32, owner: &str) -> Reply {
 /// Acquires `key` for the owner `o` and returns the token.
 fn acquire(server: &Server, key: &str) -> i64 {
     server.call(("LOCK.ACQUIRE", key, "o", 100_000)).as_int()
-}
-
-/// Waits until a 1 ms lease that began before this call has expired, going by the test's clock.
-fn outwait_a_millisecond() {
-    let begun = unix_millis();
-    wait_until("a lease of 1 ms to expire", || unix_millis() > begun + 1);
 }
 
 /// Unusual keys and owner names. Some are of kinds that have caused bugs in other lock libraries.
@@ -324,7 +319,7 @@ on_every_server! {
         for ttl in [1, 250, 999, 1_001] {
             let before = unix_millis();
             server.call(("LOCK.ACQUIRE", "k", "o", ttl));
-            let after = unix_millis();
+            let after = server.latest_millis();
             let set = stream.writes(&server).remove(0);
             assert!(set.matches("SET k * PXAT *"), "{set}");
             assert!((before + ttl..=after + ttl).contains(&set.int(4)), "{ttl}: {set}");
@@ -334,7 +329,7 @@ on_every_server! {
             stream.writes(&server);
             let before = unix_millis();
             assert_eq!(server.call(("LOCK.RENEW", "k", "o", ttl)), 1);
-            let after = unix_millis();
+            let after = server.latest_millis();
             let renewal = stream.writes(&server).remove(0);
             assert!(renewal.matches("PEXPIREAT k *"), "{renewal}");
             assert!((before + ttl..=after + ttl).contains(&renewal.int(2)), "{ttl}: {renewal}");
@@ -403,7 +398,7 @@ on_every_server! {
         let commands = ["ACQUIRE", "RACQUIRE", "RELEASE", "RENEW", "INFO"];
         let mut raw = server.raw();
         let held = raw.pipeline(commands.map(|key| ("LOCK.ACQUIRE", key, "o", 1)));
-        outwait_a_millisecond();
+        outwait(1);
         assert_eq!(server.dbsize(), 5);
         assert!(server.call("LOCK.ACQUIRE ACQUIRE other 100000").as_int() > held[0].as_int());
         // `o` held this lock before it expired. Its `LOCK.RACQUIRE` must be a new grant with a new token and one hold,
@@ -636,7 +631,7 @@ on_every_server! {
         for _ in 0..2 {
             let earliest = unix_millis();
             let info = resp3.call("LOCK.INFO k");
-            let latest = unix_millis();
+            let latest = server.latest_millis();
             let (ttl, age) = (info.field("ttl").as_int(), info.field("age").as_int());
             let deadline = server.deadline("k");
             assert!((deadline - latest..=deadline - earliest).contains(&ttl), "{info:?}");

@@ -195,7 +195,7 @@ on_every_server! {
         let server = Server::start(flavour);
         let tokens = ["a", "b", "c"].map(|owner| share(&server, "lock", owner, LONG));
         let brief = share(&server, "lock", "brief", 40);
-        let brief_until = unix_millis() + 40;
+        let brief_until = server.latest_millis() + 40;
         for token in tokens {
             assert_eq!(server.call(guard("lock", token, "SET {lock}k v")), "OK");
             assert_eq!(server.call(guard("lock", token + 1_000_000, "SET {lock}k w")), not_held());

@@ -285,7 +285,7 @@ on_every_server! {
             let before = unix_millis();
             assert_eq!(server.call(format!("LOCK.RENEW k a {ttl}{option}")), 1);
             let deadline = deadline_of(&server, "a");
-            assert!((before + ttl..=unix_millis() + ttl).contains(&deadline), "{ttl}");
+            assert!((before + ttl..=server.latest_millis() + ttl).contains(&deadline), "{ttl}");
             assert_eq!(deadline_of(&server, "b"), others);
             assert_expires_with_the_last(&server);
         }
@@ -481,7 +481,7 @@ on_every_server! {
         ];
         let (mut resp3, earliest) = (server.raw_resp3(), unix_millis());
         let info = resp3.call("LOCK.INFO k");
-        let latest = unix_millis();
+        let latest = server.latest_millis();
         let Reply::Map(fields) = &info else {
             panic!("{info:?}");
         };

@@ -229,7 +229,7 @@ on_every_server! {
         for (row, deadlines) in WAYS.iter().zip(&renewals) {
             let early = deadlines.windows(2).any(|pair| pair[1] - pair[0] < TTL / 4);
             assert!(!early, "{row:?}: {deadlines:?}");
-            assert!(deadlines.last() <= Some(&(unix_millis() + TTL)), "{row:?}: {deadlines:?}");
+            assert!(deadlines.last() <= Some(&(server.latest_millis() + TTL)), "{row:?}: {deadlines:?}");
         }
         let seen = events.so_far();
         assert!(seen.iter().all(|event| event.matches("* expire k")), "{seen:?}");
@@ -325,7 +325,7 @@ on_every_server! {
             leave(&server, holder, id);
         }
         wait_until("all watches to end", || watchdogs(&server) == 0);
-        let gone = unix_millis();
+        let gone = server.latest_millis();
         let before = stream.writes(&server);
         for ((way, _), mut waiter) in GOODBYES.into_iter().zip(waiters) {
             let deadline = *deadlines(&before, way).last().unwrap();

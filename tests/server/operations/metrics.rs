@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use testkit::sharing::outwait;
 use testkit::waiters::unload;
 use testkit::{
     Events, Raw, Reply, Server, is_deprecated, module_path, on_every_server, unix_millis, wait_for,
@@ -963,8 +964,7 @@ on_every_server! {
         let memory_after = |count| {
             for _ in 0..count {
                 assert!(server.call(("LOCK.ACQUIRE", &key, "o", 1)).as_int() > 0);
-                let begun = unix_millis();
-                wait_until("the lease to expire", || unix_millis() > begun + 1);
+                outwait(1);
             }
             server.info_number("memory", "used_memory")
         };

@@ -58,7 +58,7 @@ on_every_server! {
         assert!(logged(&server).is_empty());
         server.call("LOCK.RELEASE k alice");
         let second = bob.read();
-        let after = unix_millis();
+        let after = server.latest_millis();
 
         let log = server.raw_resp3().call("LOCK.SLOWLOG");
         assert_eq!(summary(&log), ["wait k bob alice", "hold k alice -"]);

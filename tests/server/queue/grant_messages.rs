@@ -69,7 +69,7 @@ on_every_server! {
         assert_eq!(server.call(request("b", 180_001)), 0);
         assert_eq!(server.call("LOCK.RELEASE k a"), 1);
         assert_eq!(message(&mut inbox), "b");
-        assert!(server.call("PTTL k").as_int() <= 60_000);
+        assert!(server.deadline("k") <= server.latest_millis() + 60_000);
         assert!(server.call(request("b", 180_001)).as_int() > 0);
         assert!(server.call("PTTL k").as_int() > 60_000);
     }

@@ -67,7 +67,7 @@ on_every_server! {
         assert_eq!(ask(5), Reply::Error(differs.to_owned()));
         assert_eq!(ask(4), 0);
         assert_eq!(server.call("LOCK.RELEASE k a"), 1);
-        assert!(server.call("PTTL k").as_int() <= 60_000);
+        assert!(server.deadline("k") <= server.latest_millis() + 60_000);
         assert_eq!(ask(5), Reply::Error(differs.to_owned()));
         assert!(ask(4).as_int() > 0);
         assert!(server.call("PTTL k").as_int() > 60_000);

@@ -71,10 +71,10 @@ fn proposal() -> i64 {
 }
 
 /// Runs an action that sets a lease of `ttl`. Returns its reply and the range of possible deadlines.
-fn leased(ttl: i64, action: impl FnOnce() -> Reply) -> (Reply, RangeInclusive<i64>) {
+fn leased(node: &Server, ttl: i64, action: impl FnOnce() -> Reply) -> (Reply, RangeInclusive<i64>) {
     let before = unix_millis();
     let reply = action();
-    (reply, before + ttl..=unix_millis() + ttl)
+    (reply, before + ttl..=node.latest_millis() + ttl)
 }
 
 /// Restarts a node without the file that stores an upper bound of its tokens, as after an upgrade from an older
@@ -91,7 +91,7 @@ on_every_server! {
         for mode in MODES {
             node.call("DEL k");
             let token = proposal();
-            let (granted, deadlines) = leased(LONG, || vote(&node, "o", LONG, token, 7, mode));
+            let (granted, deadlines) = leased(&node, LONG, || vote(&node, "o", LONG, token, 7, mode));
             assert_eq!(granted, token, "{mode}");
             let (stored, deadline) = hold(&node, "o").unwrap();
             assert_eq!(stored, token);
@@ -131,7 +131,7 @@ on_every_server! {
             node.call("DEL k");
             let token = vote(&node, "o", LONG, 5, 7, mode).as_int();
             let (again, deadlines) =
-                leased(LONGER, || vote(&node, "o", LONGER, token + 100, 7, mode));
+                leased(&node, LONGER, || vote(&node, "o", LONGER, token + 100, 7, mode));
             assert_eq!(again, token, "{mode}");
             let (stored, deadline) = hold(&node, "o").unwrap();
             assert_eq!(stored, token);
@@ -234,7 +234,7 @@ on_every_server! {
             assert_eq!(settle(&node, "o", 7, token, token + 1, mode), token + 1);
             assert_eq!(hold(&node, "o"), Some((token + 1, deadline)), "{mode}");
             let request = format!("LOCK.NODE SETTLE k o {} 7 {token} {} {mode}", 2 * LONGER, token + 1);
-            let (settled, deadlines) = leased(2 * LONGER, || node.call(request));
+            let (settled, deadlines) = leased(&node, 2 * LONGER, || node.call(request));
             assert_eq!(settled, token + 1);
             let (_, deadline) = hold(&node, "o").unwrap();
             assert!(deadlines.contains(&deadline), "{mode}");
@@ -376,7 +376,7 @@ on_every_server! {
                 ]);
                 for words in [String::new(), format!("TOKEN {token}")] {
                     let request = format!("LOCK.NODE EXTEND k o {LONGER} {words}");
-                    let (renewed, deadlines) = leased(LONGER, || node.call(request));
+                    let (renewed, deadlines) = leased(&node, LONGER, || node.call(request));
                     assert_eq!(renewed, expected, "{mode}");
                     let (_, deadline) = hold(&node, "o").unwrap();
                     assert!(deadlines.contains(&deadline), "{mode}");
@@ -440,7 +440,7 @@ on_every_server! {
                 let no_lock = node.call(("LOCK.NODE", "EXTEND", "k", "o", LONG));
                 let at = no_lock.items()[1].as_int();
                 let request = format!("LOCK.NODE RELOCK k o {LONG} {token} 7 {at} {LONG} {mode}");
-                let (granted, deadlines) = leased(LONG, || node.call(&request));
+                let (granted, deadlines) = leased(&node, LONG, || node.call(&request));
                 assert_eq!(granted, token, "{mode}");
                 let (stored, deadline) = hold(&node, "o").unwrap();
                 assert_eq!(stored, token, "{mode}");

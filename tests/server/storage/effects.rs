@@ -3,10 +3,8 @@
 //! The module's writes look like those of native commands, apart from the additional `lock.*` events. So a server
 //! without the module can replay them.
 
-use testkit::{
-    Flavour, Raw, Reply, Server, ServerBuilder, Stopped, Words, on_every_server, unix_millis,
-    wait_until,
-};
+use testkit::sharing::outwait;
+use testkit::{Flavour, Raw, Reply, Server, ServerBuilder, Stopped, Words, on_every_server};
 
 /// A sequence of commands, each with its replicated command and its events.
 ///
@@ -311,8 +309,7 @@ on_every_server! {
         let mut events = server.events();
         for command in ["LOCK.ACQUIRE k p 100000", "LOCK.RACQUIRE k o 100000"] {
             server.call("LOCK.ACQUIRE k o 1");
-            let begun = unix_millis();
-            wait_until("the lease to expire", || unix_millis() > begun + 1);
+            outwait(1);
             stream.writes(&server);
             events.so_far();
             let token = server.call(command).as_int();
@@ -521,8 +518,7 @@ on_every_server! {
             server.call("DEBUG SET-ACTIVE-EXPIRE 0");
         }
         primary.call("LOCK.ACQUIRE k o 1");
-        let begun = unix_millis();
-        wait_until("the lease to expire", || unix_millis() > begun + 1);
+        outwait(1);
         replica.wait_in_sync_with(&primary);
         assert_eq!(replica.dbsize(), 1);
         assert_eq!(replica.call("LOCK.INFO k").field("state"), "free");

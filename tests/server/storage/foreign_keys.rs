@@ -37,7 +37,7 @@ const LEAVE_HASH: &str = "\
 fn assert_held(server: &Server, key: &str, layout: &str, owner: &[u8], holds: i64) {
     let earliest = unix_millis();
     let info = server.call(("LOCK.INFO", key));
-    let latest = unix_millis();
+    let latest = server.latest_millis();
     let ttl = info.field("ttl").as_int();
     match server.deadline(key) {
         -1 => assert_eq!(ttl, -1, "{info:?}"),
