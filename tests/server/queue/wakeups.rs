@@ -387,7 +387,7 @@ on_every_server! {
         let mut stream = server.replication_stream();
         assert_eq!(server.call("LOCK.RELEASE k a"), 1);
         let record = server.call("GET k");
-        let token = granted(&server, &mut client, "b");
+        granted(&server, &mut client, "b");
         let writes = stream.writes(&server);
         let write = format!("SET k {} PXAT {}", record.as_text(), server.deadline("k"));
         assert_eq!(writes, [write.as_str()]);
