@@ -112,7 +112,14 @@ on_servers! {
 
         coordinator.call("CONFIG SET quorum.node-timeout 1000");
         wait_until("all nodes to be reached", || *coordinator.call("LOCK.QINFO any").field("reachable") == 3);
-        wait_until("a clean bill", || redis_lock(&coordinator, "doctor").output().unwrap().status.success());
+        wait_until("a clean bill", || {
+            // A stall can make a near node slow too. It counts as slow until it has stored some votes in time.
+            if coordinator.info_number("quorum", "quorum_slow_nodes") > 1 {
+                coordinator.call("LOCK.QACQUIRE other alice 10000");
+                coordinator.call("LOCK.QRELEASE other alice");
+            }
+            redis_lock(&coordinator, "doctor").output().unwrap().status.success()
+        });
     }
 
     fn what_is_down_under_sentinel_is_named(flavour) needs(replicaof, own_config) {

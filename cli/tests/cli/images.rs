@@ -8,7 +8,8 @@ use std::process::{Child, Command};
 use std::time::UNIX_EPOCH;
 use tempfile::TempDir;
 use testkit::{
-    Flavour, Raw, Reply, cli, free_port, module_path, on_servers, path, root, wait_for, wait_until,
+    Flavour, Raw, Reply, ToWords, cli, free_port, module_path, on_servers, path, root, wait_for,
+    wait_until,
 };
 
 const OPERATOR: &str = "a&b/$c#";
@@ -90,7 +91,10 @@ impl Image {
                 "{:?}",
                 fs::read_to_string(path(&self.dir, "log"))
             );
-            Raw::connect(self.port).ok()
+            // Require a reply, since another test's child process can briefly inherit the listener of `free_port`.
+            let mut connection = Raw::connect(self.port).ok()?;
+            connection.try_send(&"PING".to_words()).ok()?;
+            connection.try_read().ok().map(|_| connection)
         })
     }
 

@@ -187,7 +187,15 @@ def long_jobs_and_a_planned_restart(trial):
 @scenario(needs="sentinel", reach=Reach.PACKAGES)
 def long_jobs_and_a_failover(trial):
     sentinel = trial.start(Sentinel)
-    work_through(trial, sentinel, lambda _keys: sentinel.primary.crash())
+
+    def crash(keys):
+        # A failover loses the locks that the replica has not yet received.
+        wait_until(
+            "the replica has the locks", lambda: sentinel.replica.call("EXISTS", *keys) == len(keys)
+        )
+        sentinel.primary.crash()
+
+    work_through(trial, sentinel, crash)
 
 
 @scenario(needs="cluster", reach=Reach.PACKAGES)

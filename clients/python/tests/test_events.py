@@ -374,7 +374,8 @@ def test_a_remover_ends_only_its_own_registration(memory, heard):
 
 def run_python(*arguments):
     return subprocess.run(
-        [sys.executable, *arguments],
+        # A fork while another thread is logging would leave the child's buffered stderr locked.
+        [sys.executable, "-u", *arguments],
         env=os.environ | {"PYTHONPATH": str(PACKAGE)},
         capture_output=True,
         text=True,

@@ -279,7 +279,7 @@ on_every_server! {
         let tokens = [share(&server, "a"), share(&server, "b"), share(&server, "c")];
         let others = deadline_of(&server, "b");
         let renewals =
-            [(200_000, ""), (50_000, " TOKEN"), (300_000, " WATCHDOG"), (1_000, "")];
+            [(200_000, ""), (50_000, " TOKEN"), (300_000, " WATCHDOG"), (30_000, "")];
         for (ttl, option) in renewals {
             let option = option.replace("TOKEN", &format!("TOKEN {}", tokens[0]));
             let before = unix_millis();

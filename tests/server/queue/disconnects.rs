@@ -174,6 +174,8 @@ on_every_server! {
         kept.into_iter().for_each(Raw::close);
         let mut client = waiter(&server, "b");
         granted(&server, &mut client, "b");
+        // With I/O threads, a closed connection's request may still be unread, and would get the lock after `b`.
+        wait_until("the closed connections to end", || server.info_number("clients", "connected_clients") == 2);
         release_last(&server, "b");
         unload(&server);
     }

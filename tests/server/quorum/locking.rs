@@ -109,6 +109,8 @@ on_every_server! {
     fn a_waiter_that_times_out_gets_nothing_and_leaves_nothing(flavour) {
         let quorum = Quorum::start(flavour, 3);
         let token = take(&quorum[0], "a");
+        // A slow node may read the waiter's vote first, and would then refuse the holder's.
+        wait_held(&quorum, "a", token);
         let start = Instant::now();
         assert!(quorum[1].call(("LOCK.QACQUIRE", "k", "b", LONG, "BLOCK", 60)).is_nil());
         assert!(start.elapsed().as_millis() >= 60);

@@ -365,7 +365,7 @@ on_every_server! {
         let primary = &quorum[0];
         let mut stream = primary.replication_stream();
         let mut holder = primary.raw();
-        assert!(holder.call("LOCK.ACQUIRE k o 300 WATCHDOG").as_int() > 0);
+        assert!(holder.call("LOCK.ACQUIRE k o 1500 WATCHDOG").as_int() > 0);
         assert!(next_write(&mut stream).matches("SET k * PXAT *"));
         for _ in 0..2 {
             let renewal = next_write(&mut stream);

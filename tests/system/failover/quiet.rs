@@ -132,6 +132,8 @@ on_every_server! {
     fn a_ttl_over_the_limit_is_refused(flavour) needs(replicaof, plaintext) {
         let server = start(flavour, 1_000);
         assert!(server.call("LOCK.ACQUIRE k a 1000").as_int() > 0);
+        // The witness would count the end of this lease as a side effect.
+        assert_eq!(server.call(("PEXPIRE", "k", LONG)), 1);
         let mut witness = server.witness();
         for request in [
             "LOCK.ACQUIRE k a 1001",

@@ -73,7 +73,7 @@ for (const [library, open] of Object.entries(libraries)) {
       const work = async () => {
         await using lock = await acquire(client, KEY, { ttl: 300 });
         await operator.del(KEY);
-        await once(lock.signal, "abort");
+        if (!lock.signal.aborted) await once(lock.signal, "abort");
         assert(has("lost")(lock.signal.reason));
       };
       await assert.rejects(work, has("lost"));
