@@ -1,4 +1,5 @@
 import { type ChildProcess, spawn } from "node:child_process";
+import { randomInt } from "node:crypto";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
 import { createServer } from "node:net";
@@ -42,14 +43,28 @@ export class Server {
   }
 }
 
-/** A port that nobody listens on. That of the cluster bus, 10,000 higher, exists too. */
+const FIRST_PORT = 12_000;
+const PORTS = 10_000;
+/** A cluster node also listens on its port plus this offset. */
+const BUS_OFFSET = 10_000;
+/** Starts at a random port, so that concurrent test programs rarely try the same ones. */
+let nextPort = randomInt(PORTS);
+
+/**
+ * Takes ports in turn from below the kernel's own range. A port from that range could be given out
+ * again before a server binds it.
+ */
 async function freePort(): Promise<number> {
-  for (;;) {
-    const probe = createServer().listen(0, "127.0.0.1");
-    await once(probe, "listening");
-    const { port } = probe.address() as { port: number };
-    probe.close();
-    await once(probe, "close");
-    if (port < 55_000) return port;
+  for (let tried = 0; tried < PORTS; tried++) {
+    const port = FIRST_PORT + (nextPort++ % PORTS);
+    if ((await isFree(port)) && (await isFree(port + BUS_OFFSET))) return port;
   }
+  throw new Error("no port is free");
+}
+
+function isFree(port: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    const probe = createServer().once("error", () => resolve(false));
+    probe.listen(port, "127.0.0.1", () => probe.close(() => resolve(true)));
+  });
 }

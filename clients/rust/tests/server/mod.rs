@@ -7,6 +7,8 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -29,11 +31,18 @@ fn module() -> PathBuf {
     path("REDIS_LOCK_MODULE", "../../target/release/libredis_lock.so")
 }
 
+/// Takes ports in turn from below the kernel's own range. A port from that range could be given out
+/// again before a server binds it.
 pub(crate) fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0")
-        .and_then(|probe| probe.local_addr())
+    const FIRST: u16 = 12_000;
+    const COUNT: u16 = 20_000;
+    // Start at a random port, so that concurrent test programs rarely try the same ones.
+    static NEXT: LazyLock<AtomicU16> =
+        LazyLock::new(|| AtomicU16::new(rand::random_range(0..COUNT)));
+    (0..COUNT)
+        .map(|_| FIRST + NEXT.fetch_add(1, Ordering::Relaxed) % COUNT)
+        .find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
         .expect("a free port")
-        .port()
 }
 
 impl Server {

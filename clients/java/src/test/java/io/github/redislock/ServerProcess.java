@@ -2,6 +2,7 @@ package io.github.redislock;
 
 import java.io.File;
 import java.io.IOException;
+import java.net.BindException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
@@ -10,9 +11,11 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
+import java.util.Random;
 import java.util.concurrent.Callable;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.atomic.AtomicInteger;
 
 /**
  * A server with the module. It needs no Redis client, and so serves tests that run with every
@@ -25,6 +28,11 @@ class ServerProcess implements AutoCloseable {
     private static final Path ROOT = Path.of("../..");
     private static final Path MODULE =
             setting("REDIS_LOCK_MODULE", ROOT.resolve("target/release/libredis_lock.so"));
+    private static final int FIRST_PORT = 12_000;
+    private static final int PORTS = 20_000;
+
+    /** Starts at a random port, so that concurrent test programs rarely try the same ones. */
+    private static final AtomicInteger NEXT_PORT = new AtomicInteger(new Random().nextInt(PORTS));
 
     final int port;
 
@@ -126,10 +134,20 @@ class ServerProcess implements AutoCloseable {
         return task;
     }
 
+    /**
+     * Takes ports in turn from below the kernel's own range. A port from that range could be given
+     * out again before a server binds it, or while a test needs it to stay closed.
+     */
     static int freePort() throws IOException {
-        try (ServerSocket probe = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
-            return probe.getLocalPort();
+        for (int tried = 0; tried < PORTS; tried++) {
+            int port = FIRST_PORT + NEXT_PORT.getAndIncrement() % PORTS;
+            try (ServerSocket probe = new ServerSocket(port, 1, InetAddress.getLoopbackAddress())) {
+                return probe.getLocalPort();
+            } catch (BindException ignored) {
+                // The port is in use, so try the next one.
+            }
         }
+        throw new IOException("no port is free");
     }
 
     @Override
