@@ -42,7 +42,7 @@ impl Server {
     #[track_caller]
     pub fn assert_lease(&self, key: &str, token: i64, ttl: i64) {
         const GRANTS_PER_TURN: i64 = 10;
-        let earliest = (token - GRANTS_PER_TURN) / 1_000 - self.flavour().clock_ahead_ms();
+        let earliest = (token - GRANTS_PER_TURN) / 1_000;
         let began = self.deadline(key) - ttl;
         assert!(
             (earliest..=token / 1_000).contains(&began),
