@@ -8,13 +8,15 @@ keeps the server until its input ends.
 
 import os
 import shutil
-import socket
 import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "tools"))
+from testkit import free_port
 
 
 def programs() -> Path:
@@ -40,8 +42,7 @@ def postgres() -> Iterator[str]:
         if user:
             shutil.chown(folder, user)
         run("initdb", "--auth", "trust", "--username", "shop", "--no-sync")
-        with socket.create_server(("127.0.0.1", 0)) as probe:
-            port = probe.getsockname()[1]
+        port = free_port()
         options = f"-h 127.0.0.1 -p {port} -k {folder} -F"
         run("pg_ctl", "start", "--log", "log", "--options", options)
         try:

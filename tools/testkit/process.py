@@ -1,22 +1,60 @@
 """A server process of any kind, with a folder and a log of its own."""
 
+import fcntl
 import os
+import random
 import socket
 import subprocess
+import tempfile
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
 from .waits import wait_until
 
+# The test kits in other languages begin at 12000. The bus ports lie above this range, and below
+# those that the kernel hands out.
+PORTS = range(7100, 12_000)
+BUS_OFFSET = 10_000
+
 
 def free_port() -> int:
-    """An unused port, low enough to have a cluster bus port 10000 above it."""
-    while True:
-        with socket.socket() as probe:
-            probe.bind(("127.0.0.1", 0))
-            port: int = probe.getsockname()[1]
-        if port < 55000:
+    """An unused port, whose cluster bus port is unused too.
+
+    All of a user's threads and processes take ports in turn. So a port stays with its server while
+    that starts or is down, until the whole range has been used.
+    """
+    for _ in PORTS:
+        port = _next_port()
+        if _is_free(port) and _is_free(port + BUS_OFFSET):
             return port
+    raise RuntimeError("no port is free")
+
+
+def _next_port() -> int:
+    path = Path(tempfile.gettempdir()) / f"redis-lock-ports-{os.getuid()}"
+    counter = os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+    try:
+        fcntl.flock(counter, fcntl.LOCK_EX)
+        # A random start keeps runs with different temporary folders apart.
+        last = int.from_bytes(os.read(counter, 2) or random.SystemRandom().randbytes(2), "big")
+        turn = (last + 1) % len(PORTS)
+        os.pwrite(counter, turn.to_bytes(2, "big"), 0)
+        return PORTS[turn]
+    finally:
+        # Closing alone would leave the lock with a child that another thread has just forked.
+        fcntl.flock(counter, fcntl.LOCK_UN)
+        os.close(counter)
+
+
+def _is_free(port: int) -> bool:
+    with socket.socket() as probe:
+        # With this option, a copy of the probe in a forked child does not keep a server out.
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            probe.bind(("127.0.0.1", port))
+        except OSError:
+            return False
+    return True
 
 
 class Process(subprocess.Popen[bytes]):
