@@ -9,10 +9,13 @@ import (
 	"cmp"
 	"fmt"
 	"log"
+	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
@@ -56,14 +59,28 @@ func startServer(address string, settings ...string) *exec.Cmd {
 	return nil
 }
 
-// freeAddress returns a loopback address with an unused port.
+const firstPort, ports = 12_000, 20_000
+
+var (
+	// portOffset is random, so that concurrent test programs rarely try the same ports.
+	portOffset = rand.Int32N(ports)
+	portsTried atomic.Int32
+)
+
+// freeAddress returns a loopback address with an unused port. It takes ports in turn from below the kernel's own range.
+// A port from that range could be given out again before a server binds it, or while a test needs it to stay closed.
 func freeAddress() string {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		log.Fatal(err)
+	// A child that is forked meanwhile would keep the listener open until its exec.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	for range ports {
+		address := fmt.Sprintf("127.0.0.1:%d", firstPort+(portOffset+portsTried.Add(1))%ports)
+		if listener, err := net.Listen("tcp", address); err == nil {
+			listener.Close()
+			return address
+		}
 	}
-	defer listener.Close()
-	return listener.Addr().String()
+	panic("no port is free")
 }
 
 func newClient(t *testing.T) *redis.Client {
