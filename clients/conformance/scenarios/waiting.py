@@ -1,7 +1,9 @@
 """The queue: order, notifications, and waiters that leave."""
 
 import socket
+import time
 
+from driver import Driver
 from testkit import Cluster, wait_until
 
 from .registry import Load, Reach, scenario
@@ -21,20 +23,39 @@ from .steps import (
     warm_driver,
 )
 
+# Go closes a connection and repeats its request after 100 ms without a reply, or 1 ms sooner.
+GO_REPEATS_AFTER_S = 0.099
+
+
+def lock_twenty_times(driver: Driver) -> float:
+    """Returns how many seconds the slowest pair of acquire and release took."""
+    slowest = 0.0
+    for options in ({}, {"renew": False}, {"handle": True}, {"reentrant": True}, {"try": True}) * 4:
+        started = time.monotonic()
+        assert hold(driver, "k", wait=LONG_MS, **options).release()
+        slowest = max(slowest, time.monotonic() - started)
+    return slowest
+
 
 @scenario(load=Load.URGENT)
 def two_commands_when_nobody_waits(trial):
-    server = trial.server()
-    driver = warm_driver(trial, server)
-    server.call("CONFIG", "RESETSTAT")
-    for options in ({}, {"renew": False}, {"handle": True}, {"reentrant": True}, {"try": True}) * 4:
-        assert hold(driver, "k", wait=LONG_MS, **options).release()
-    seen = {
-        name.removeprefix("cmdstat_").lower(): fields.split(",")[0]
-        for name, fields in server.info("commandstats").items()
-        if "config" not in name
-    }
-    assert seen == {"lock.acquire": "calls=20", "lock.release": "calls=20"}, seen
+    """A stall makes Go repeat a request by design, so that count starts over with new processes."""
+    expected = {"lock.acquire": "calls=20", "lock.release": "calls=20"}
+    for _ in range(5):
+        server = trial.server()
+        driver = warm_driver(trial, server)
+        server.call("CONFIG", "RESETSTAT")
+        slowest = lock_twenty_times(driver)
+        seen = {
+            name.removeprefix("cmdstat_").lower(): fields.split(",")[0]
+            for name, fields in server.info("commandstats").items()
+            if "config" not in name
+        }
+        may_repeat = trial.target.version.package == "go" and slowest >= GO_REPEATS_AFTER_S
+        if not may_repeat or (seen == expected and connections_opened(server) == 0):
+            break
+        trial.note(f"a lock took {slowest:.3f} s, and the server saw {seen}")
+    assert seen == expected, seen
     assert connections_opened(server) == 0
 
 
