@@ -12,6 +12,7 @@ from . import flavours
 from .client import Client, ReplyError, info
 from .paths import MODULE
 from .process import Process, free_port
+from .repeats import setting_up
 from .waits import TIMEOUT_S, wait_until
 
 PORT_ATTEMPTS = 20
@@ -169,7 +170,8 @@ Started = TypeVar("Started", bound=Stoppable)
 def temporary(kind: Callable[..., Started], *settings: object, **options: Any) -> Iterator[Started]:
     """Runs a server, cluster or Sentinel in a temporary folder for the length of a block."""
     with tempfile.TemporaryDirectory(prefix="redis-lock-") as folder:
-        started = kind(Path(folder) / "server", *settings, **options)
+        with setting_up(Path(folder)):
+            started = kind(Path(folder) / "server", *settings, **options)
         try:
             yield started
         finally:

@@ -17,6 +17,7 @@ use super::neighbour;
 use super::process::log_tail;
 use super::server::{Home, Role, Server, Stopped};
 use super::set_clock::SetClock;
+use super::set_up::SetUp;
 use super::silent_resolver::SilentResolver;
 use super::wire;
 
@@ -157,6 +158,7 @@ impl ServerBuilder {
 
     /// Starts the server on the first free port in `ports`.
     pub fn start_on(self, ports: impl IntoIterator<Item = u16>) -> Server {
+        let _set_up = self.dir.is_none().then_some(SetUp);
         self.try_start_on(ports).unwrap_or_else(|home| {
             panic!(
                 "the server ended before it was ready\n{}",

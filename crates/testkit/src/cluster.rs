@@ -5,6 +5,7 @@ use std::thread;
 use super::builder::free_port;
 use super::flavour::Flavour;
 use super::server::Server;
+use super::set_up::SetUp;
 use super::wait::wait_until;
 
 pub const MASTERS: usize = 3;
@@ -25,6 +26,7 @@ fn done(server: &Server, command: &str) {
 
 impl Cluster {
     pub fn start(flavour: Flavour) -> Self {
+        let _set_up = SetUp;
         let starting: Vec<_> = (0..2 * MASTERS)
             .map(|_| {
                 let bus = free_port().to_string();

@@ -73,6 +73,7 @@ mod reply;
 mod sentinel;
 mod server;
 mod set_clock;
+mod set_up;
 mod silent_resolver;
 mod snapshot;
 #[cfg(target_os = "linux")]

@@ -9,6 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::builder::ServerBuilder;
 use super::flavour::Flavour;
 use super::server::{Server, Stopped};
+use super::set_up::SetUp;
 use super::wait::wait_until;
 
 /// Servers that form a quorum. By default, each is both a node, which votes, and a coordinator, which collects votes
@@ -29,6 +30,7 @@ impl Quorum {
 
     /// Starts one server per builder, and configures them as a quorum.
     pub fn start_all(builders: impl IntoIterator<Item = ServerBuilder>) -> Self {
+        let _set_up = SetUp;
         let starting: Vec<_> = builders
             .into_iter()
             .map(|builder| thread::spawn(|| builder.start()))

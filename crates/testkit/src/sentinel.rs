@@ -14,6 +14,7 @@ use super::flavour::Flavour;
 use super::process::show_log;
 use super::raw::Raw;
 use super::reply::Reply;
+use super::set_up::SetUp;
 use super::wait::{wait_at_most, wait_for};
 use super::words::ToWords;
 
@@ -62,6 +63,7 @@ impl Sentinels {
     /// Starts Sentinels for the primary and replicas on these ports. They tolerate an unresponsive primary for ten
     /// minutes, so a test that wants an automatic failover calls [`Self::find_down_after`] or [`Self::replace`].
     pub fn watch(flavour: Flavour, primary: u16, replicas: &[u16]) -> Self {
+        let _set_up = SetUp;
         let sentinels = (0..SENTINELS).map(|_| Sentinel::start(flavour, primary));
         let sentinels = Self(sentinels.collect());
         sentinels.wait_until_ready(replicas);
