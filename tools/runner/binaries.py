@@ -1,12 +1,11 @@
-"""Builds the test programs, lists their tests, and runs them."""
+"""Builds the test programs, and lists their tests."""
 
 import json
-import os
 import re
-import shutil
 import subprocess
 import sys
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 
 from . import ROOT
@@ -47,27 +46,7 @@ def build(suites: list[str], release: bool) -> list[Binary]:
     return sorted(binaries, key=lambda binary: (SUITES.index(binary.suite), binary.name))
 
 
-def list_tests(binary: Binary, *options: str) -> list[str]:
+@cache
+def list_tests(binary: Binary, *options: str) -> frozenset[str]:
     listing = subprocess.check_output([binary.path, "--list", *options], text=True)
-    return re.findall(r"^(\S+): test$", listing, re.MULTILINE)
-
-
-def prepare(scratch: Path) -> None:
-    os.environ["REDIS_LOCK_SCRATCH"] = str(scratch)
-    # Tests and examples call `redis-cli`, which may be missing or too old on a system with Valkey.
-    found = subprocess.run([ROOT / "scripts/find-redis", "cli"], capture_output=True, text=True)
-    if found.stdout.strip() == "valkey-cli" and (client := shutil.which("valkey-cli")):
-        (scratch / "redis-cli").symlink_to(client)
-        os.environ["PATH"] = f"{scratch}{os.pathsep}{os.environ['PATH']}"
-
-
-def run(command: list[str], folder: Path) -> tuple[int, list[str]]:
-    """Passes the output on. Returns the exit status, and the first two lines of each panic."""
-    lines = []
-    with subprocess.Popen(
-        command, cwd=folder, stdout=subprocess.PIPE, text=True, errors="replace"
-    ) as process:
-        for line in process.stdout or ():
-            print(line, end="", flush=True)
-            lines.append(line)
-    return process.returncode, re.findall(r"^thread .* panicked at .*\n.*", "".join(lines), re.M)
+    return frozenset(re.findall(r"^(\S+): test$", listing, re.MULTILINE))

@@ -33,16 +33,21 @@ NEEDS = {need for _, unmet in MODES.values() for need in unmet}
 NEEDS |= {"tls", "first_release", "no_indexer", "unsupported_server", *FEATURES}
 
 
+def active_modes(named: list[str]) -> frozenset[str]:
+    """The modes that are named, and those that the environment turns on."""
+    return frozenset(mode for mode in MODES if mode in named or MODES[mode][0] in os.environ)
+
+
 @cache
-def unmet_needs(server: str | None) -> set[str]:
-    """The needs that this run's modes and this server cannot meet."""
-    unmet = {need for variable, needs in MODES.values() if variable in os.environ for need in needs}
+def unmet_needs(server: str | None, modes: frozenset[str]) -> set[str]:
+    """The needs that these modes and this server cannot meet."""
+    unmet = {need for mode in modes for need in MODES[mode][1]}
     if "REDIS_LOCK_MODULE_FIRST" not in os.environ:
         unmet.add("first_release")
     if server:
         program = program_of(server)
         unmet |= {need for need, since in FEATURES.items() if not is_at_least(program, since)}
-        if "REDIS_LOCK_NEIGHBOUR" in os.environ and "blocking_events" not in unmet:
+        if "neighbour" in modes and "blocking_events" not in unmet:
             unmet.add("no_indexer")
         if not has_tls(server):
             unmet.add("tls")

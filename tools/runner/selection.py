@@ -2,15 +2,47 @@
 
 import argparse
 import re
-from collections import Counter
+import zlib
+from collections import Counter, defaultdict
+from dataclasses import dataclass, field
 
 from .binaries import Binary, build, list_tests
-from .needs import needs_of, unmet_needs
-from .servers import BY_PATH, SERVERS, by_path, program_of, refuses_module, release_of
+from .needs import active_modes, needs_of, unmet_needs
+from .servers import (
+    BY_PATH,
+    SERVERS,
+    by_path,
+    default_server,
+    program_of,
+    refuses_module,
+    release_of,
+)
+
+
+@dataclass
+class Plan:
+    """What one selection runs."""
+
+    servers: list[str]
+    tests: dict[Binary, list[str]] = field(default_factory=dict)
+    # The number of tests that each unmet need leaves out.
+    left_out: Counter[str] = field(default_factory=Counter)
+
+    def names(self) -> list[str]:
+        return [test for tests in self.tests.values() for test in tests]
 
 
 def suffix(server: str) -> str:
     return re.sub(r"\W", "_", server)
+
+
+SUFFIXES = {BY_PATH, *map(suffix, SERVERS)}
+
+
+def stem_of(test: str) -> str:
+    """The name of a test without its server."""
+    stem, _, last = test.rpartition("::")
+    return stem if last in SUFFIXES else test
 
 
 def select(binary: Binary, servers: list[str], stand_in: str | None) -> dict[str, str | None]:
@@ -19,15 +51,14 @@ def select(binary: Binary, servers: list[str], stand_in: str | None) -> dict[str
     A test that lists none of `servers` runs on `stand_in`, through its variant for a path.
     """
     chosen = {suffix(server): server for server in servers}
-    known = {BY_PATH, *map(suffix, SERVERS)}
-    ignored = set(list_tests(binary, "--ignored"))
-    names = set(list_tests(binary))
+    ignored = list_tests(binary, "--ignored")
+    names = list_tests(binary)
     tests: dict[str, str | None] = {}
     for test in sorted(names):
         stem, _, last = test.rpartition("::")
         if last in chosen:
             tests[test] = chosen[last]
-        elif last not in known and test not in ignored:
+        elif last not in SUFFIXES and test not in ignored:
             tests[test] = None
         elif last == BY_PATH and stand_in and names.isdisjoint(f"{stem}::{it}" for it in chosen):
             tests[test] = stand_in
@@ -44,13 +75,14 @@ def choose_stand_in(arguments: argparse.Namespace, servers: list[str]) -> str | 
     return stand_in
 
 
-def make_plan(
-    arguments: argparse.Namespace, servers: list[str]
-) -> tuple[dict[Binary, list[str]], Counter[str]]:
-    """The tests to run, and the number of tests that each unmet need leaves out."""
+def default_can_run(test: str) -> bool:
+    return any(not needs_of(test) & unmet_needs(it, frozenset()) for it in default_server())
+
+
+def make_plan(arguments: argparse.Namespace, servers: list[str]) -> Plan:
     stand_in = choose_stand_in(arguments, servers)
-    plan: dict[Binary, list[str]] = {}
-    left_out: Counter[str] = Counter()
+    modes = active_modes(arguments.mode)
+    plan = Plan(servers)
     for binary in build(arguments.suites, arguments.release):
         if binary.suite not in arguments.suites:
             continue
@@ -58,18 +90,42 @@ def make_plan(
             matches = any(re.search(part, test) for part in arguments.filters or [""])
             if not matches or (arguments.after_default and not server):
                 continue
-            if lacking := needs_of(test) & unmet_needs(server):
-                left_out[min(lacking)] += 1
+            if arguments.beyond_default and default_can_run(test):
+                continue
+            if lacking := needs_of(test) & unmet_needs(server, modes):
+                plan.left_out[min(lacking)] += 1
             else:
-                plan.setdefault(binary, []).append(test)
-    return plan, left_out
+                plan.tests.setdefault(binary, []).append(test)
+    return plan
 
 
-def describe(servers: list[str], left_out: Counter[str]) -> str:
+def share_out(plans: list[Plan]) -> None:
+    """Leaves each test in one of the plans that have it, chosen by a hash of its name."""
+    candidates: defaultdict[tuple[str, str], list[Plan]] = defaultdict(list)
+    for plan in plans:
+        for binary, tests in plan.tests.items():
+            for stem in set(map(stem_of, tests)):
+                candidates[binary.name, stem].append(plan)
+
+    def chosen_for(binary: Binary, test: str) -> Plan:
+        stem = stem_of(test)
+        among = candidates[binary.name, stem]
+        return among[zlib.crc32(stem.encode()) % len(among)]
+
+    for plan in plans:
+        kept = {
+            binary: [test for test in tests if chosen_for(binary, test) is plan]
+            for binary, tests in plan.tests.items()
+        }
+        # A test program that is given no names runs all its tests.
+        plan.tests = {binary: tests for binary, tests in kept.items() if tests}
+
+
+def describe(plan: Plan) -> str:
     """The end of the last line: the servers, and the tests that did not run."""
-    releases = ", ".join(release_of(program_of(server)) for server in servers)
+    releases = ", ".join(release_of(program_of(server)) for server in plan.servers)
     text = f" on {releases}" if releases else ""
-    if left_out:
-        needs = ", ".join(f"{need} ({count})" for need, count in sorted(left_out.items()))
-        text += f"; {left_out.total()} left out, which need {needs}"
+    if plan.left_out:
+        needs = ", ".join(f"{need} ({count})" for need, count in sorted(plan.left_out.items()))
+        text += f"; {plan.left_out.total()} left out, which need {needs}"
     return text
