@@ -5,17 +5,18 @@ import os
 import shutil
 import sys
 import time
-import traceback
 import zlib
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "tools"))
 from installs import install, ways_to_install
 from scenarios import SCENARIOS, Load, Reach
 from scenarios.steps import SEED
+from testkit.repeats import Failure, Raised, repeat_once
 from trial import Trial
-from versions import NEWEST, Target, all_targets
+from versions import NEWEST, Extent, Target, all_targets
 
 STEPS = ("build", "scenarios", "tests", "installs")
 # Compilers and the packages' own tests keep a core busy.
@@ -23,37 +24,57 @@ PACKAGES_AT_ONCE = 3
 LOG_TAIL = 4000
 
 
+def attempt(name, work):
+    """Prints the outcome of a piece of work, and returns its error, if any."""
+    started = time.monotonic()
+    try:
+        work()
+    except Exception as error:
+        raised = Raised.of(error)
+        print(f"FAILED {name}\n{raised.output}\n", end="", flush=True)
+        return raised
+    print(f"ok     {name}  {time.monotonic() - started:.1f} s\n", end="", flush=True)
+    return None
+
+
 class Report:
     def __init__(self):
-        self.passed = 0
+        self.checked = []
         self.failed = []
 
-    def check(self, name, work, *arguments):
-        """Prints the outcome of a piece of work, and returns whether it passed."""
-        started = time.monotonic()
-        try:
-            work(*arguments)
-        except Exception:
-            self.failed.append(name)
-            print(f"FAILED {name}\n{traceback.format_exc()}\n", end="", flush=True)
-            return False
-        self.passed += 1
-        print(f"ok     {name}  {time.monotonic() - started:.1f} s\n", end="", flush=True)
-        return True
+    def check(self, name, work, *arguments, is_safety_check=False):
+        work = partial(work, *arguments)
+        self.checked.append(name)
+        if raised := attempt(name, work):
+            concerns_safety = is_safety_check and not raised.in_set_up
+            self.failed.append(
+                Failure(name, raised.output, lambda: not attempt(name, work), concerns_safety)
+            )
+
+    def repeat_failures(self):
+        self.failed = repeat_once(self.failed)
 
     def finish(self):
-        for name in sorted(self.failed):
+        for name in sorted(failure.name for failure in self.failed):
             print(f"failed: {name}")
-        print(f"{self.passed} passed, {len(self.failed)} failed")
-        sys.exit(bool(self.failed) or not self.passed)
+        passed = len(self.checked) - len(self.failed)
+        print(f"{passed} passed, {len(self.failed)} failed")
+        sys.exit(bool(self.failed) or not passed)
 
 
 def parse_options():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("selectors", nargs="*", metavar="PACKAGE[:CLIENT][@VERSION]")
-    parser.add_argument("--long", action="store_true", help="all scenarios on all versions")
+    extent = parser.add_mutually_exclusive_group()
+    extent.add_argument("--long", action="store_true", help="all scenarios on all versions")
+    extent.add_argument(
+        "--sample", action="store_true", help="each scenario on one client of each package"
+    )
     parser.add_argument(
         "--only", nargs="+", metavar="WORD", help="just the scenarios with one of these words"
+    )
+    parser.add_argument(
+        "--together", action="store_true", help="just the scenarios in which the packages meet"
     )
     parser.add_argument("--skip", nargs="+", choices=STEPS, default=[], help="steps to leave out")
     parser.add_argument(
@@ -66,17 +87,24 @@ def parse_options():
     )
     parser.add_argument("--jobs", type=int, default=16, help="scenarios that run side by side")
     options = parser.parse_args()
-    if options.only:
+    if options.only or options.together:
         options.skip += ["tests", "installs"]
+    if options.sample:
+        options.skip += ["installs"]
     return options
 
 
 def select_targets(options):
     targets = all_targets()
+    extent = Extent.LONG if options.long else Extent.SAMPLE if options.sample else Extent.USUAL
     selected = []
     for selector in options.selectors or [""]:
-        any_version = options.long or "@" in selector
-        found = [t for t in targets if t.matches(selector) and (any_version or t.version.in_ci)]
+        any_version = "@" in selector
+        found = [
+            target
+            for target in targets
+            if target.matches(selector) and (any_version or target.version.extent <= extent)
+        ]
         if not found:
             sys.exit(f"{selector!r} matches none of: {' '.join(map(str, targets))}")
         selected += found
@@ -97,6 +125,8 @@ def is_selected(scenario, target, options):
     is_too_new = options.old_module and options.old_module < scenario.since
     if not scenario.applies_to(target) or is_too_new:
         return False
+    if options.together and not scenario.together:
+        return False
     only = target.version.only
     if only and not any(word in scenario.name for word in only):
         return False
@@ -111,17 +141,18 @@ def is_selected(scenario, target, options):
         return False
     if scenario.reach is Reach.VARIANTS:
         return True
+    reach = Reach.PACKAGES if options.sample else scenario.reach
     if not is_newest:
-        return scenario.reach is Reach.VERSIONS and "variant" not in target.traits
-    return target in newest_targets_in_ci(scenario, target.version)
+        return reach is Reach.VERSIONS and "variant" not in target.traits
+    return target in newest_targets(scenario, target.version, reach)
 
 
-def newest_targets_in_ci(scenario, version):
+def newest_targets(scenario, version, reach):
     """At least one client of the package, if the scenario applies to any."""
     targets = [Target(version, client) for client in version.clients]
     targets = [target for target in targets if scenario.applies_to(target)]
     distinct = [target for target in targets if "variant" not in target.traits]
-    if not distinct or scenario.reach is Reach.PACKAGES:
+    if not distinct or reach is Reach.PACKAGES:
         return one_of(distinct or targets, scenario)
     wrapped = [target for target in distinct if "wrapped" in target.traits]
     return [target for target in distinct if target not in wrapped] + one_of(wrapped, scenario)
@@ -153,6 +184,8 @@ def run_scenario(scenario, targets):
             scenario.run(trial)
         except Exception as error:
             error.add_note(trial.log()[-LOG_TAIL:])
+            for crash in trial.crashes():
+                error.add_note(crash)
             error.add_note(f"REDIS_LOCK_SEED={SEED}")
             raise
 
@@ -162,7 +195,8 @@ def run_scenarios(report, runs, jobs):
         for scenario, targets in runs:
             if (Load.ALONE if targets[0].version.alone else scenario.load) is load:
                 name = f"{' '.join(map(str, targets))}  {scenario.name}"
-                pool.submit(report.check, name, run_scenario, scenario, targets)
+                check = partial(report.check, is_safety_check=scenario.is_safety_check)
+                pool.submit(check, name, run_scenario, scenario, targets)
 
     with ThreadPoolExecutor(jobs) as light, ThreadPoolExecutor(max(1, jobs // 5)) as heavy:
         submit(light, Load.LIGHT)
@@ -197,7 +231,11 @@ def main():
     report = Report()
 
     def build(version):
-        report.check(f"{version}  build", version.run, version.build)
+        script = version.build
+        if options.sample:
+            # The gate's tests have no network.
+            script += f"\n{version.prepare_tests}"
+        report.check(f"{version}  build", version.run, script)
 
     def test_and_install(version):
         if "tests" not in options.skip:
@@ -209,10 +247,12 @@ def main():
 
     if "build" not in options.skip:
         for_each_version(versions, build)
+        report.repeat_failures()
     if not report.failed:
         if "scenarios" not in options.skip:
             run_scenarios(report, runs, options.jobs)
         for_each_version(versions, test_and_install)
+        report.repeat_failures()
     report.finish()
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from driver import Driver
 from testkit import Proxy, Server
+from testkit.repeats import crash_reports, setting_up
 
 # Starting a driver is the costliest step of most scenarios. Many starts at once would starve the
 # drivers that have leases to renew.
@@ -27,7 +28,8 @@ class Trial(contextlib.ExitStack):
         self._log = self.enter_context((self._home / "drivers.log").open("a"))
 
     def start(self, kind, *settings, **options):
-        server = kind(self._home / f"server-{next(self._numbers)}", *settings, **options)
+        with setting_up(self._home):
+            server = kind(self._home / f"server-{next(self._numbers)}", *settings, **options)
         self.callback(server.stop)
         return server
 
@@ -45,7 +47,7 @@ class Trial(contextlib.ExitStack):
         return driver
 
     def driver(self, server, target=None, **options):
-        with STARTING:
+        with STARTING, setting_up(self._home):
             driver = self.unconnected_driver(target)
             driver.connect(server, **options).ok()
         return driver
@@ -53,6 +55,10 @@ class Trial(contextlib.ExitStack):
     def note(self, text):
         """Adds a line to what is shown if the scenario fails."""
         print(text, file=self._log, flush=True)
+
+    def crashes(self):
+        """What the servers and the drivers have logged about a crash or a data race."""
+        return crash_reports(self._home)
 
     def log(self):
         """The notes, and the standard error of the drivers."""

@@ -1,5 +1,6 @@
 """The version table: reads packages/*.toml, whose format README.md describes."""
 
+import enum
 import os
 import subprocess
 import tomllib
@@ -13,17 +14,28 @@ BUILDS = ROOT / "target/clients"
 COMMAND_TIMEOUT_S = 1800
 
 
+class Extent(enum.IntEnum):
+    """How much a run covers. Each extent includes the versions of the smaller ones."""
+
+    SAMPLE = 1
+    USUAL = 2
+    LONG = 3
+
+
 @dataclass(frozen=True, eq=False)
 class Version:
     """A package together with one set of versions of its language and Redis clients."""
 
     package: str
     name: str
-    in_ci: bool
+    # The smallest run that includes this version.
+    extent: Extent
     # A program that scripts/install-deps does not provide.
     needs: str | None
     build: str
     driver: str
+    # Downloads and compiles what `tests` need, so that they can run without a network.
+    prepare_tests: str
     tests: list[str]
     # The traits of each client.
     clients: dict[str, list[str]]
@@ -107,10 +119,13 @@ def read_versions(path: Path) -> list[Version]:
         Version(
             package=path.stem,
             name=name,
-            in_ci=row.get("ci", name == NEWEST),
+            extent=Extent[row.get("extent", "sample" if name == NEWEST else "long").upper()],
             needs=row.get("needs"),
             build=row.get("build", package["build"]),
             driver=row.get("driver", package["driver"]),
+            prepare_tests=row.get(
+                "prepare_tests", package.get("prepare_tests", "") if name == NEWEST else ""
+            ),
             tests=row.get("tests", package["tests"] if name == NEWEST else []),
             clients={client: traits[client] for client in row.get("clients", traits)},
             env=row.get("env", {}),

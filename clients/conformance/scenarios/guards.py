@@ -6,7 +6,7 @@ from .registry import Reach, scenario
 from .steps import ATTEMPT_TIMEOUT_S, assert_cause, calls, hold, prefix_of, warm_driver, within
 
 
-@scenario()
+@scenario(safety=True)
 def write_runs_only_under_the_lock(trial):
     server = trial.server()
     prefix = prefix_of(trial)

@@ -49,7 +49,7 @@ def all_or_none_in_order(stage):
     wait_until("no lock is left", lambda: not stage.held_keys())
 
 
-@scenario(reach=Reach.PACKAGES, since=SINCE)
+@scenario(reach=Reach.PACKAGES, since=SINCE, safety=True)
 def on_a_server(trial):
     all_or_none_in_order(OnServer(trial))
 

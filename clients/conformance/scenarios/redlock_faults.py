@@ -263,7 +263,7 @@ def hold_on(quorum, nodes, driver, key):
     return lock
 
 
-@scenario(together=True, load=Load.ALONE)
+@scenario(together=True, load=Load.ALONE, safety=True)
 def two_of_five_nodes_and_the_coordinator_are_killed(trial):
     # Entered first, so that a failure ends the drivers before it waits for their clients.
     pool = trial.enter_context(ThreadPoolExecutor(CLIENTS_PER_PACKAGE * len(trial.targets)))

@@ -14,7 +14,10 @@ class Load(enum.Enum):
 
 
 class Reach(enum.IntEnum):
-    """The targets on which CI runs a scenario. The long run takes all."""
+    """The targets on which `make test-clients` runs a scenario. The long run takes all.
+
+    The gate's sample takes one client of each package, unless the reach is VARIANTS.
+    """
 
     # One client of each package, for logic that its clients share. They take turns.
     PACKAGES = 1
@@ -39,10 +42,16 @@ class Scenario:
     together: bool = False
     # The first release whose module can pass it.
     since: tuple[int, ...] = ()
+    # A failure can mean a second holder or a missed loss, so the gate never repeats it.
+    safety: bool = False
 
     @property
     def name(self):
         return f"{self.run.__module__.rpartition('.')[2]}.{self.run.__name__}"
+
+    @property
+    def is_safety_check(self):
+        return self.safety or self.name.startswith(("exclusion.", "loss."))
 
     def applies_to(self, target):
         return self.needs in (None, *target.traits) and self.unless not in target.traits

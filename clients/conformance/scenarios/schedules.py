@@ -89,11 +89,11 @@ def churn(trial: Trial, seconds: float, stalls: list[float]) -> None:
     assert not [alarm for alarm in ALARMS if alarm in trial.log()]
 
 
-@scenario(load=Load.HEAVY, unless="wrapped")
+@scenario(load=Load.HEAVY, unless="wrapped", safety=True)
 def for_seconds(trial: Trial) -> None:
     churn(trial, 5, STALLS_S)
 
 
-@scenario(load=Load.FULL, unless="variant")
+@scenario(load=Load.FULL, unless="variant", safety=True)
 def for_minutes(trial: Trial) -> None:
     churn(trial, 120, [*STALLS_S * 5, ATTEMPT_TIMEOUT_S + 0.2])

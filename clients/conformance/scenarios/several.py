@@ -86,7 +86,7 @@ def one_wait_covers_all_keys(trial):
     wait_until_free(server, "a")
 
 
-@scenario()
+@scenario(safety=True)
 def a_lost_key_restarts_the_wait_or_loses_all(trial):
     server = trial.server()
     occupy(server, "c")
@@ -151,7 +151,7 @@ def one_failover_timeout_covers_all_releases(trial):
     wait_until_free(server, *ACCOUNTS)
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.PACKAGES, safety=True)
 def all_or_none_over_a_quorum(trial):
     quorum = Quorum(trial)
     driver = warm_driver(trial, quorum)
@@ -208,19 +208,19 @@ def transfer_money(trial, servers, half_way=lambda: None):
     assert sum(counts) == TRANSFERS and all(counts), counts
 
 
-@scenario(together=True, load=Load.HEAVY)
+@scenario(together=True, load=Load.HEAVY, safety=True)
 def transfers_on_one_server(trial):
     transfer_money(trial, trial.server())
 
 
-@scenario(together=True, load=Load.HEAVY)
+@scenario(together=True, load=Load.HEAVY, safety=True)
 def transfers_in_a_cluster_while_a_slot_moves(trial):
     cluster = trial.start(Cluster)
     assert len({cluster.owner_of(key).port for key in ACCOUNTS}) > 1
     transfer_money(trial, cluster, lambda: cluster.move(ACCOUNTS[0]))
 
 
-@scenario(together=True, load=Load.HEAVY)
+@scenario(together=True, load=Load.HEAVY, safety=True)
 def transfers_over_a_quorum_that_loses_a_node(trial):
     quorum = Quorum(trial, nodes=5)
     transfer_money(trial, quorum, quorum.nodes[0].crash)

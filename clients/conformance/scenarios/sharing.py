@@ -6,7 +6,7 @@ from .registry import Reach, scenario
 from .steps import hold, is_free, pass_on, queue_up
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.PACKAGES, safety=True)
 def readers_together_and_writers_alone(trial):
     server = trial.server()
     drivers = [trial.driver(server), trial.driver(server)]
@@ -24,7 +24,7 @@ def readers_together_and_writers_alone(trial):
     assert is_free(server, "k")
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.PACKAGES, safety=True)
 def two_at_once_until_all_had_their_turn(trial):
     server = trial.server()
     drivers = [trial.driver(server), trial.driver(server)]

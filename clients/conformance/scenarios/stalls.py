@@ -119,7 +119,7 @@ def each_outage_of_all_coordinators_is_logged_once(trial):
     logs_each_outage(trial, quorum.coordinators, quorum.has_waiter)
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.PACKAGES, safety=True)
 def work_that_a_loss_ends_reports_the_loss(trial):
     server = trial.server()
     request = warm_driver(trial, server).run("k", ttl=3000, work=4000)
