@@ -5,6 +5,7 @@ usage: history.py FOLDER LAYOUT SEED short|long
 It prints what it does, and last the verdict. After a failure the folder has all logs.
 """
 
+import contextlib
 import functools
 import random
 import shutil
@@ -21,6 +22,7 @@ from replicated import Monitored, Sharded
 from stage import Stage
 
 from quorum import Quorum, slow_majority
+from testkit.repeats import setting_up
 
 # Each opening with its lease in milliseconds. Seeds take them in turn.
 OPENINGS = [
@@ -107,17 +109,29 @@ def keep_logs(folder):
         shutil.copy(log, folder / f"{log.parent.name}.{log.name}")
 
 
+@contextlib.contextmanager
+def setting_up_history(folder):
+    """An error in the block ends the script, and the last line then says that the set-up failed."""
+    try:
+        with setting_up(sandbox.SCRATCH):
+            yield
+    except Exception:
+        keep_logs(Path(folder))
+        raise
+
+
 def main(folder, layout, seed, length):
     history = LAYOUTS[layout](sandbox.SCRATCH, int(seed), length == "short")
-    stage, failures = None, []
-    try:
+    with setting_up_history(folder):
         stage = next(history)
+    failures = []
+    try:
         next(history, None)
     except Exception as error:
         traceback.print_exc()
         failures.append(f"{type(error).__name__}: {error}".splitlines()[0])
     # What happened before a step failed can still show two holders.
-    failures[:0] = check(stage) if stage else []
+    failures[:0] = check(stage)
     if failures:
         keep_logs(Path(folder))
         sys.exit("; ".join(failures))

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import sandbox
 from contender import KEYS
-from history import check, keep_logs
+from history import check, keep_logs, setting_up_history
 from stage import Stage
 
 from quorum import ThreeHosts
@@ -85,7 +85,8 @@ def play(stage, fault, seconds, has_crash, limits):
 
 def main(folder, fault, seconds, then, length):
     limits = LIMITS[length]
-    stage = Stage(ThreeHosts(sandbox.SCRATCH, limits.ttl_ms), None, "contender.py")
+    with setting_up_history(folder):
+        stage = Stage(ThreeHosts(sandbox.SCRATCH, limits.ttl_ms), None, "contender.py")
     try:
         pause, key, since = play(stage, FAULTS[fault], int(seconds), then == "crash", limits)
     finally:

@@ -9,15 +9,20 @@ import random
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import checker
 import sandbox
 from history import LAYOUTS
 from outage import FAULTS
 
+from testkit.repeats import SET_UP_FAILED, Failure, repeat_once
+
 # Under Sentinel there is one for a cut that moves, and one for restarts.
 SHORT = [("sentinel", 0), ("sentinel", 1), ("cluster", 1), ("quorum3", 0), ("quorum5", 2)]
 SHORT += [("hosts", 0)]
+# The gate's histories.
+SAMPLE = [("sentinel", 0), ("quorum3", 0)]
 ALL_LAYOUTS = [*LAYOUTS, "hosts"]
 
 
@@ -40,6 +45,7 @@ def outage_of(seed, length):
 
 
 def run_history(layout, seed, length):
+    """Returns its failure, if any."""
     started, name = time.monotonic(), f"{layout}-{seed}-{length}"
     if layout == "hosts":
         status, folder = sandbox.run("outage.py", name, *outage_of(seed, length))
@@ -50,13 +56,22 @@ def run_history(layout, seed, length):
     report = f"{'FAILED' if status else 'ok':7}{name:19}{time.monotonic() - started:4.0f} s"
     report += f"  {verdict}\n"
     print(f"{story}Logs are in {folder}\n{report}" if status else report, end="", flush=True)
-    return status == 0
+    if status == 0:
+        return None
+    repeat = partial(passes, layout, seed, length)
+    return Failure(name, story, repeat, concerns_safety=verdict != SET_UP_FAILED)
+
+
+def passes(*case):
+    return not run_history(*case)
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--layouts", nargs="+", choices=ALL_LAYOUTS, default=ALL_LAYOUTS)
-    parser.add_argument("--seeds", type=seeds, help="a long history for each, as in 1-25 or 3,7")
+    extent = parser.add_mutually_exclusive_group()
+    extent.add_argument("--sample", action="store_true", help="two of the short histories")
+    extent.add_argument("--seeds", type=seeds, help="a long history for each, as in 1-25 or 3,7")
     parser.add_argument("--jobs", type=int, default=8, help="histories side by side (default: 8)")
     options = parser.parse_args()
     sandbox.prepare()
@@ -64,11 +79,12 @@ def main():
     if options.seeds:
         cases = [(layout, seed, "long") for seed in options.seeds for layout in options.layouts]
     else:
-        cases = [(layout, seed, "short") for layout, seed in SHORT if layout in options.layouts]
+        short = SAMPLE if options.sample else SHORT
+        cases = [(layout, seed, "short") for layout, seed in short if layout in options.layouts]
     with ThreadPoolExecutor(options.jobs) as pool:
-        results = list(pool.map(lambda case: run_history(*case), cases))
-    if not all(results):
-        sys.exit(f"{results.count(False)} of {len(results)} histories failed")
+        failures = list(filter(None, pool.map(lambda case: run_history(*case), cases)))
+    if failures := repeat_once(failures):
+        sys.exit(f"{len(failures)} of {len(cases)} histories failed")
 
 
 if __name__ == "__main__":

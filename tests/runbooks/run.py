@@ -6,8 +6,7 @@
 import argparse
 import sys
 import time
-import traceback
-from concurrent.futures import ProcessPoolExecutor
+import zlib
 from functools import partial
 from pathlib import Path
 
@@ -22,9 +21,11 @@ import resharding
 import script_guards
 import set_up
 import upgrade
+from workers import run_cases
 
 from testkit import flavours, runbook
 from testkit.deployments import Monitored, Quorum, Replicated, Sharded, Single
+from testkit.repeats import Raised
 
 
 def cases():
@@ -112,22 +113,42 @@ def cases():
     ]
 
 
+def guards_data(case):
+    """Whether the case follows steps that could cost an operator's data."""
+    test = case[0]
+    modules = (data_safety, first_installation, script_guards, set_up)
+    # missing_write needs an older release than the last, which the gate does not build.
+    if test is script_guards.missing_write:
+        return False
+    return test.__module__ in (module.__name__ for module in modules)
+
+
+def sample(cases):
+    """One upgrade, and each test that guards data once. Its name chooses among its cases."""
+    by_test = {}
+    for case in filter(guards_data, cases):
+        by_test.setdefault(case[0], []).append(case)
+    chosen = [its[zlib.crc32(test.__name__.encode()) % len(its)] for test, its in by_test.items()]
+    return [next(case for case in cases if case[0] is upgrade.from_last_release), *chosen]
+
+
 def describe(case):
     test, flavour, *layout = case
     return " ".join([test.__name__, *(kind.__name__ for kind in layout), "on", flavour])
 
 
 def run_case(options, case):
-    """Returns the blocks that it ran, or None if it failed."""
+    """Returns the blocks that it ran, or its error."""
     test, *arguments = case
-    started, executed = time.monotonic(), None
+    started = time.monotonic()
     try:
-        executed = {*(test(options, *arguments) or []), *runbook.followed}
-    except Exception:
-        traceback.print_exc(file=sys.stdout)
-    verdict = "FAILED" if executed is None else "ok"
+        result = {*(test(options, *arguments) or []), *runbook.followed}
+    except Exception as error:
+        result = Raised.of(error)
+        print(result.output)
+    verdict = "FAILED" if isinstance(result, Raised) else "ok"
     print(f"{verdict:7}{describe(case)}  {time.monotonic() - started:.0f} s", flush=True)
-    return executed
+    return result
 
 
 def main():
@@ -136,8 +157,9 @@ def main():
     parser.add_argument("program", type=Path, help="absolute path of redis-lock")
     parser.add_argument("--on", nargs="*", help="run every case on these servers, or on `all`")
     parser.add_argument("-k", nargs="*", default=[], help="run the cases with any of these words")
+    parser.add_argument("--sample", action="store_true", help="run the cases of the gate")
     options = parser.parse_args()
-    chosen = cases()
+    chosen = sample(cases()) if options.sample else cases()
     if options.on:
         names = ["" if name == "all" else name for name in options.on]
         servers = [server for name in names for server in flavours.installed(name)]
@@ -145,14 +167,11 @@ def main():
         chosen = list(dict.fromkeys(everywhere))
     if options.k:
         chosen = [case for case in chosen if any(word in describe(case) for word in options.k)]
-    with ProcessPoolExecutor(8, max_tasks_per_child=1) as pool:
-        results = list(pool.map(partial(run_case, options), chosen))
-    if not results or None in results:
-        sys.exit("a case failed" if results else "no case matches")
+    results = run_cases(partial(run_case, options), chosen, describe, 8)
     numbers = range(len(first_installation.BLOCKS))
     blocks = {*runbook.blocks(), *(f"setup: {number}" for number in numbers)}
     skipped = blocks.difference(*results)
-    if skipped and not options.on and not options.k:
+    if skipped and not (options.on or options.k or options.sample):
         sys.exit(f"no case executes these blocks: {', '.join(skipped)}")
 
 

@@ -5,18 +5,17 @@
 
 import argparse
 import contextlib
-import sys
-import traceback
-from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from pathlib import Path
 
 import reboots
 from stops import LONG_PAUSE_S, Application, Systemd
 from support import deployed, is_primary, redis_lock
+from workers import run_cases
 
 from testkit import Proxy, flavours, wait_until
 from testkit.deployments import Monitored, Replicated, Sharded
+from testkit.repeats import Raised
 
 
 class Plain(Replicated):
@@ -394,17 +393,21 @@ COSTLY = [
     (hook_on_the_primary_alone, Sentinel),
     (primary_restarts, Plain),
 ]
+# The gate's cases: a rolling restart, and a reboot under Sentinel and of a cluster.
+SAMPLE = [
+    (replicas_first, Sentinel, "redis"),
+    (reboots.reboot, Sentinel, "redis"),
+    (reboots.reboot, ClusterWithSnapshots, "valkey"),
+]
 QUICK = [
     (same_primary_twice, StockCluster, "redis"),
-    (replicas_first, Sentinel, "redis"),
+    *SAMPLE,
     (edited_file, Sentinel, "redis"),
     (sentinel_stops_too, Sentinel, "valkey"),
     (unfinished_files, Cluster, "valkey"),
     (barred_replicas, Cluster, "valkey"),
     (reboots.slow_restarts_at_once, SentinelWithoutPersistence, "redis"),
-    (reboots.reboot, Sentinel, "redis"),
     (reboots.reboot_with_a_volatile_spare, Sentinel, "valkey"),
-    (reboots.reboot, ClusterWithSnapshots, "valkey"),
 ]
 
 
@@ -423,9 +426,15 @@ def measure(options, case, has_hook, journal):
             journal += systemd.journal
 
 
-def passes(options, case):
+def describe(case):
     event, layout, flavour = case
-    results, journal, has_passed = [], [], True
+    return f"{event.__name__} {layout.__name__} on {flavour}"
+
+
+def run_case(options, case):
+    """Returns its error, if any."""
+    event, layout, _ = case
+    results, journal, raised = [], [], None
     try:
         cost = measure(options, case, True, journal)
         results.append(f"with the hook: {cost}")
@@ -440,13 +449,13 @@ def passes(options, case):
                 assert without.lost_lock or not cost.lost_lock
             slack = 5 if (event, layout) in UNANNOUNCED else 0
             assert cost.lost_writes <= without.lost_writes + slack
-    except Exception:
-        traceback.print_exc(file=sys.stdout)
-        has_passed = False
-    title = f"{'ok' if has_passed else 'FAILED':7}{event.__name__} {layout.__name__} on {flavour}"
-    details = journal if options.verbose or not has_passed else []
+    except Exception as error:
+        raised = Raised.of(error)
+        print(raised.output)
+    title = f"{'FAILED' if raised else 'ok':7}{describe(case)}"
+    details = journal if options.verbose or raised else []
     print(title, "; ".join(results), *details, sep="\n       ", flush=True)
-    return has_passed
+    return raised
 
 
 def main():
@@ -454,27 +463,27 @@ def main():
     parser.add_argument("program", type=Path, help="absolute path of redis-lock")
     parser.add_argument("--old", type=Path, help="absolute path of redis-lock 0.1.6")
     parser.add_argument("--quick", action="store_true", help="a few cases, only with the hook")
+    parser.add_argument("--sample", action="store_true", help="three of the quick cases")
     parser.add_argument("--verbose", action="store_true", help="show what the hooks print")
     parser.add_argument("--on", nargs="*", help="run every case on these servers, or on `all`")
     parser.add_argument("-k", nargs="*", default=[""], help="run the cases with any of these words")
     options = parser.parse_args()
+    options.quick |= options.sample
     listed = CHEAP + WHOLE_SHARD + LONG_OUTAGE + UNANNOUNCED + COSTLY
     if not options.old and not options.quick:
         print("skipping the cases with old hooks, which need --old")
         listed = [case for case in listed if "old_hooks" not in case[0].__name__]
     everything = [(*case, kind) for kind in ("redis", "valkey") for case in listed]
+    chosen = SAMPLE if options.sample else QUICK if options.quick else everything
     names = ["" if name == "all" else name for name in options.on or []]
     servers = [server for name in names for server in flavours.installed(name)]
     cases = dict.fromkeys(
         (event, layout, flavour)
-        for event, layout, kind in (QUICK if options.quick else everything)
+        for event, layout, kind in chosen
         for flavour in (servers if names else [flavours.newest(kind)])
         if any(word in f"{event.__name__} {layout.__name__}" for word in options.k)
     )
-    with ProcessPoolExecutor(6, max_tasks_per_child=1) as pool:
-        results = list(pool.map(partial(passes, options), cases))
-    if not results or not all(results):
-        sys.exit("a case failed" if results else "no case matches")
+    run_cases(partial(run_case, options), list(cases), describe, 6)
 
 
 if __name__ == "__main__":
