@@ -10,6 +10,9 @@ LIBRARY := libredis_lock.$(if $(filter Darwin,$(shell uname -s)),dylib,so)
 SHA256SUM := $(if $(shell command -v sha256sum),sha256sum,shasum -a 256)
 # The time that all files of a package carry: that of the last commit, and not of the build.
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
+# Always the whole workspace, because another set of packages has other features and compiles the dependencies again.
+BUILD_TESTS := cargo build --locked --workspace --lib --bins --tests
+DEBUG_MODULE = $(abspath $(TARGET)/debug/$(LIBRARY))
 # ON="redis-7.2 valkey-9.1" or ON=/path/to/server replaces the servers that a target tests.
 on = --on $(or $(ON),$(REDIS_LOCK_SERVER),$(1))
 
@@ -41,6 +44,11 @@ quorum: ## Build the module and show a quorum lock that survives a crash
 
 build: ## Build the optimized modules
 	cargo build --release --locked
+
+.PHONY: build-tests
+build-tests: ## Build the modules, the command and the tests without optimization
+	scripts/install-deps
+	$(BUILD_TESTS)
 
 cli: ## Build the redis-lock command
 	scripts/install-deps
@@ -76,7 +84,7 @@ check-oldest-rust: ## Check the workspace and the Rust package with the oldest s
 	$(OLDEST_CARGO) check --locked --workspace --all-targets
 	$(OLDEST_CARGO) check --locked --all-features --manifest-path clients/rust/Cargo.toml
 
-# The server is the default one of `make servers` if that has run, or else the system's. ON="full unsupported" names those of CI.
+# The server is the default one of `make servers` if that has run, or else the system's. ON="full unsupported" names those on which the long run repeats it.
 test: $(if $(STRICT),servers) ## Run every test suite on one server
 	scripts/install-deps --test --check-cli
 	scripts/test unit server docs cli system --fetch --complete $(call on,default)
@@ -102,16 +110,35 @@ build-clients: servers ## Build the client packages and examples without testing
 	python3 clients/conformance/run.py $(PACKAGES) --skip scenarios tests installs
 	python3 tests/clients/run.py $(CLIENTS) --build
 
-# Maven's runs are too short to repay the optimising compiler.
-check-java build-clients test-clients test-clients-long test-schedules: export MAVEN_OPTS += -XX:TieredStopAtLevel=1 -XX:+UseSerialGC
+.PHONY: build-clients-sample test-clients-sample
+build-clients-sample: servers ## Download and build all that test-clients-sample needs
+	scripts/install-deps --clients
+	python3 clients/conformance/run.py --sample $(PACKAGES) --skip scenarios tests
 
-.PHONY: test-clients-long
-test-clients-long: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
-test-clients-long: servers ## Run every scenario on every version of the Redis clients, and 10,000 locks
+test-clients-sample: export REDIS_LOCK_MODULE ?= $(DEBUG_MODULE)
+test-clients-sample: servers build-tests ## Run each package's own tests, and each scenario on one of its clients
+	scripts/install-deps --clients
+	python3 clients/conformance/run.py --sample $(PACKAGES) $(if $(BUILT),--skip build)
+
+.PHONY: test-clients-long test-packages-long test-examples-long test-packages-together
+LONG_CLIENTS := test-packages-long test-examples-long test-packages-together
+test-clients-long: test-packages-long test-examples-long ## Run every scenario on every version of the Redis clients, and 10,000 locks
+$(LONG_CLIENTS): export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
+$(LONG_CLIENTS): servers optimized-for-clients
+test-packages-long: ## Run the part of test-clients-long that tests the packages
+	python3 clients/conformance/run.py --long $(PACKAGES)
+test-examples-long: ## Run the part of test-clients-long that tests the examples
+	python3 tests/clients/run.py --long $(CLIENTS)
+test-packages-together: ## Run the scenarios in which the five packages share locks
+	python3 clients/conformance/run.py @newest --together
+
+.PHONY: optimized-for-clients
+optimized-for-clients:
 	scripts/install-deps --clients
 	$(MAKE) --no-print-directory build
-	python3 clients/conformance/run.py --long $(PACKAGES)
-	python3 tests/clients/run.py --long $(CLIENTS)
+
+# Maven's runs are too short to repay the optimising compiler.
+check-java build-clients build-clients-sample test-clients test-clients-sample $(LONG_CLIENTS) test-schedules: export MAVEN_OPTS += -XX:TieredStopAtLevel=1 -XX:+UseSerialGC
 
 .PHONY: test-schedules
 test-schedules: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
@@ -121,7 +148,7 @@ test-schedules: servers ## Run the client packages' long random-schedule tests
 	python3 clients/conformance/run.py --long $(or $(PACKAGES),@newest go@race python@free-threaded) --only schedules. cancelled_at_any_moment
 
 .PHONY: test-long
-test-long: ## Run the tests that are too slow for CI, with a fresh seed
+test-long: ## Run the tests that are too slow for the gate, with a fresh seed
 	.ci/run --long
 
 .PHONY: test-monitoring
@@ -142,6 +169,12 @@ lint: ## Run every formatter, linter and type checker, and check licences
 	scripts/import-cycles src cli/src $(filter-out crates/testkit/src,$(wildcard crates/*/src))
 	.tools/hadolint --failure-threshold info packaging/docker/Dockerfile
 	.tools/cargo-deny --locked check licenses bans sources
+
+# The linters would download the rest by themselves, but the gate repeats a failed download and no linter.
+.PHONY: setup-lint
+setup-lint: ## Download what make lint needs
+	scripts/install-deps --lint --fuzz
+	for project in . fuzz clients/rust; do cargo fetch --quiet --locked --manifest-path $$project/Cargo.toml || exit; done
 
 # By itself, because the list of faults is fetched anew each time, which takes the internet.
 advisories: ## Check dependencies for security advisories
@@ -197,23 +230,38 @@ soak: servers ## Check for memory growth over ten million operations
 # What runs in each mode. Faults, failovers and random commands set up their servers themselves.
 IN_MODES := server system -k '^(?!faults::|failover::|random_commands::)'
 
+WITH_REPLICAS = docs $(IN_MODES) $(call on,redis-8.8) --mode replicas
 test-replicas: servers ## Run the tests with a replica attached to each server
-	scripts/test docs $(IN_MODES) $(call on,redis-8.8) --mode replicas
+	scripts/test $(WITH_REPLICAS)
 
 # Each of these has crashed servers, made others crash them, or hidden locks.
 # A new cluster waits two seconds before it serves, so many of those tests can run at once.
 # With I/O threads, loading a module takes seconds on a busy machine, so few of those run at once.
 DEFRAG := hz 500;activedefrag yes;active-defrag-ignore-bytes 1;active-defrag-cycle-max 5
+WITH_IO_THREADS = $(IN_MODES) $(call on,redis-8.8) --mode io-threads --mode neighbour --threads 2 --config '$(DEFRAG)'
+WITH_TLS = $(IN_MODES) $(call on,redis-7.0) --mode tls
+AS_CLUSTER = $(IN_MODES) $(call on,valkey-9.1) --mode cluster --threads 24
 .PHONY: mode-io-threads mode-neighbour mode-tls mode-cluster
 test-configurations: mode-io-threads mode-neighbour mode-tls mode-cluster ## Run the tests with I/O threads, another module, TLS and cluster mode
 mode-io-threads: servers
-	REDIS_LOCK_CONFIG="$(DEFRAG)" scripts/test $(IN_MODES) $(call on,redis-8.8) --mode io-threads --mode neighbour --threads 2
+	scripts/test $(WITH_IO_THREADS)
 mode-neighbour: servers
 	scripts/test server -k '^(commands::(guard|multi_key|shared)|leases::timer|storage::full_server|quorum::locking)' $(call on,valkey-9.1) --mode neighbour
 mode-tls: servers
-	scripts/test $(IN_MODES) $(call on,redis-7.0) --mode tls
+	scripts/test $(WITH_TLS)
 mode-cluster: servers
-	scripts/test $(IN_MODES) $(call on,valkey-9.1) --mode cluster --threads 24
+	scripts/test $(AS_CLUSTER)
+
+# What the gate adds to `make test`. The stages `full-servers` and `modes` of the long run have every pairing.
+.PHONY: test-sample sample-valkey sample-beyond-default sample-pairings
+test-sample: sample-valkey mode-neighbour sample-beyond-default sample-pairings ## Run a sample of the tests on other servers and in modes
+sample-valkey: servers
+	scripts/test server --on valkey-9.1 unsupported --after-default
+# The second selection is one test that gives half of its events to Redis, and half to Valkey.
+sample-beyond-default: servers
+	scripts/test cli system --on valkey-9.1 unsupported --beyond-default --or system -k failover::costs::events --on valkey-9.1
+sample-pairings: servers
+	scripts/test server system --on redis-7.0 --after-default --or $(WITH_TLS) --or $(AS_CLUSTER) --or $(WITH_IO_THREADS) --or $(WITH_REPLICAS)
 
 # This server allocates with libc, so that valgrind sees each allocation for itself.
 valgrind: servers ## Run the tests of one server under valgrind
@@ -272,7 +320,7 @@ test-package: ## Check the packages in dist/
 .PHONY: test-package-quick
 test-package-quick: ## Pack the binaries of make test, and check the packages
 	scripts/install-deps --test-package
-	cargo build --locked --workspace --lib --bins --tests
+	$(BUILD_TESTS)
 	rm -rf $(TARGET)/packed && mkdir -p $(TARGET)/packed
 	install --strip $(TARGET)/debug/{libredis_lock.so,libredis_quorum.so,redis-lock} $(TARGET)/packed
 	SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) REDIS_LOCK_PREBUILT=$(TARGET)/packed scripts/package $(TARGET)/packed
@@ -353,20 +401,34 @@ test-clients-released-quick: ## Run a few scenarios of test-clients-released
 $(TARGET)/runbooks/redis: clients/python/requirements.txt
 	python3 -m pip install --quiet --disable-pip-version-check --upgrade --target $(@D) $$(grep -o '^redis==[0-9.]*' $<)
 
+.PHONY: setup-tests
+setup-tests: servers $(TARGET)/runbooks/redis ## Download the servers and programs that the gate's tests need
+	scripts/install-deps --partitions
+
 # Without ON, each layout runs on one or two servers. ON=all runs each on every server.
 .PHONY: test-runbooks
-test-runbooks: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/debug/$(LIBRARY))
+RUNBOOKS = PYTHONPATH=tools:clients/python:$(TARGET)/runbooks python3 tests/runbooks/run.py \
+  "$(abspath $(RELEASES))" "$(abspath $(TARGET))/debug/redis-lock"
+test-runbooks: export REDIS_LOCK_MODULE ?= $(DEBUG_MODULE)
 test-runbooks: servers $(RELEASES)/0.1.1/$(LIBRARY) $(RELEASES)/$(LAST)/$(LIBRARY) $(TARGET)/runbooks/redis ## Follow the runbooks, the set-up page and the doctor's advice
-	cargo build --locked --workspace --lib --bins --tests
-	PYTHONPATH=tools:clients/python:$(TARGET)/runbooks python3 tests/runbooks/run.py \
-	  "$(abspath $(RELEASES))" "$(abspath $(TARGET))/debug/redis-lock" --on $(ON)
+	$(BUILD_TESTS)
+	$(RUNBOOKS) --on $(ON)
 	$(STOP_HOOK) --quick --on $(ON)
+
+.PHONY: build-last-release test-runbooks-sample sample-runbooks sample-stop-hook
+build-last-release: $(RELEASES)/$(LAST)/$(LIBRARY) ## Build the modules of the last release
+test-runbooks-sample: sample-runbooks sample-stop-hook ## Follow the runbooks that guard data, one upgrade, and three stops with the hook
+sample-runbooks sample-stop-hook: export REDIS_LOCK_MODULE ?= $(DEBUG_MODULE)
+sample-runbooks: servers build-tests build-last-release $(TARGET)/runbooks/redis
+	$(RUNBOOKS) --sample --on $(ON)
+sample-stop-hook: servers build-tests
+	$(STOP_HOOK) --sample --on $(ON)
 
 .PHONY: test-stop-hook
 STOP_HOOK = PYTHONPATH=tools python3 tests/runbooks/stop_hook.py "$(abspath $(TARGET))/debug/redis-lock"
-test-stop-hook: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/debug/$(LIBRARY))
+test-stop-hook: export REDIS_LOCK_MODULE ?= $(DEBUG_MODULE)
 test-stop-hook: servers $(RELEASES)/0.1.6-command ## Compare stops with and without the stop hook
-	cargo build --locked --workspace --lib --bins --tests
+	$(BUILD_TESTS)
 	$(STOP_HOOK) --old "$(abspath $(RELEASES))/0.1.6-command" --on $(ON)
 
 # The redis-lock command of a release.
@@ -376,15 +438,19 @@ $(RELEASES)/%-command:
 	  rm -r "$$source"
 	mv $(RELEASES)/debug/redis-lock $@
 
-# These two need root, or sudo. SEEDS=1-25 runs a long history of each layout for each seed, LAYOUTS="sentinel quorum3" only these.
-.PHONY: test-partitions gaps
+# These three need root, or sudo. SEEDS=1-25 runs a long history of each layout for each seed, LAYOUTS="sentinel quorum3" only these.
+.PHONY: test-partitions test-partitions-sample gaps
 AS_ROOT = $(if $(filter 0,$(shell id -u)),,sudo --preserve-env env "PATH=$$PATH" "HOME=$$HOME" "PYTHONPATH=$$PYTHONPATH")
 test-partitions gaps: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
-test-partitions gaps: export PYTHONPATH = $(CURDIR)/tools:$(CURDIR)/clients/python:$(abspath $(TARGET))/runbooks
+test-partitions test-partitions-sample gaps test-gate: export PYTHONPATH = $(CURDIR)/tools:$(CURDIR)/clients/python:$(abspath $(TARGET))/runbooks
 test-partitions: servers $(TARGET)/runbooks/redis ## Check histories under real network partitions, as root
 	scripts/install-deps --partitions
 	$(MAKE) --no-print-directory build
 	$(AS_ROOT) python3 tests/partitions/run.py $(if $(SEEDS),--seeds $(SEEDS)) $(if $(LAYOUTS),--layouts $(LAYOUTS))
+
+test-partitions-sample: export REDIS_LOCK_MODULE ?= $(DEBUG_MODULE)
+test-partitions-sample: setup-tests build-tests ## Check one such history under Sentinel and one of a quorum, as root
+	$(AS_ROOT) python3 tests/partitions/run.py --sample
 
 gaps: servers $(TARGET)/runbooks/redis ## Measure the pause after the loss of a server, beside etcd, as root
 	scripts/install-deps --partitions --bench
@@ -426,6 +492,11 @@ test-images: servers $(if $(COMMIT),$(RELEASES)/$(COMMIT)-source) ## Build the i
 
 test-scripts: ## Test the checks and advice of make run and make test on mocked systems
 	python3 tests/newcomer/test_scripts.py
+
+.PHONY: test-gate
+test-gate: export REDIS_LOCK_MODULE ?= $(DEBUG_MODULE)
+test-gate: servers build-tests $(TARGET)/runbooks/redis ## Test the gate's sample, and its rules for repeats with planted failures
+	python3 -m unittest discover --start-directory tests/gate
 
 sbom: ## Generate a CycloneDX SBOM in dist/
 	[ -x .tools/bin/cargo-cyclonedx ] || \
