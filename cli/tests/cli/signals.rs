@@ -8,10 +8,20 @@ use nix::sys::signal::killpg;
 use nix::unistd::Pid;
 use testkit::{Server, cli, on_servers};
 
-/// A job that prints its process id, and then reports each TERM, INT, HUP, USR1 or WINCH by name. It exits on USR2.
-const LISTENER: &str =
-    "for s in TERM INT HUP USR1 WINCH; do trap \"echo $s\" $s; done; trap exit USR2
-    echo $$; while :; do read -r _; done";
+/// A job that prints its process id, and then reports each TERM, INT, HUP, USR1 or WINCH by name. On USR2, it reports
+/// those that are still pending, and exits.
+///
+/// It blocks the signals and takes them with `sigwait`, which cannot miss one. A shell with traps can: if a signal
+/// arrives just before `read` blocks, the trap waits for the next signal.
+const LISTENER: &str = "exec python3 -ISuc 'import os
+from signal import *
+reported = {SIGTERM, SIGINT, SIGHUP, SIGUSR1, SIGWINCH}
+pthread_sigmask(SIG_BLOCK, reported | {SIGUSR2})
+print(os.getpid())
+while (got := sigwait(reported | {SIGUSR2})) != SIGUSR2:
+    print(got.name[3:])
+for got in sigpending() & reported:
+    print(got.name[3:])'";
 
 /// Opens a terminal and runs a script that executes `step` and then prints `went on`. The terminal's outer shell
 /// survives Ctrl-C.
@@ -102,7 +112,7 @@ on_servers! {
 
     fn a_process_that_outlives_the_command_gets_one_term(flavour) {
         let server = Server::start(flavour);
-        let script = format!("exec 3<&0; ({LISTENER}) <&3 & wait");
+        let script = format!("({LISTENER}) & wait");
         let mut wrapper = Wrapper::start(&mut redis_lock(&server, "run --grace 1s job --"), &script);
         wrapper.next_line();
         wrapper.signal(SIGTERM);
