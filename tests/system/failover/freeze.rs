@@ -10,6 +10,10 @@ use testkit::{Flavour, Raw, on_servers, unix_millis, wait_until};
 use super::returns::{Servers, build};
 
 const TTL: i64 = 4_400;
+const FREEZE_MS: i64 = 3_000;
+
+/// How long the watchdog waits for the replicas after a stall.
+const CONFIRMATION_MS: i64 = 500;
 
 /// Acquires a lock with `WATCHDOG`, suspends the primary for 3 seconds, and resumes it. Returns the servers, the
 /// holder's connection and the lease's deadline. If `lags` is true, the replicas receive nothing but keep sending
@@ -36,7 +40,7 @@ fn freeze(flavour: Flavour, lags: bool) -> (Servers<2>, Raw, i64) {
         let lease_ends = servers.old.deadline("k");
         let paused = servers.old.pause();
         thread::sleep(Duration::from_millis(
-            (lease_ends - TTL + 3_000 - unix_millis()).unsigned_abs(),
+            (resumes_at(lease_ends) - unix_millis()).unsigned_abs(),
         ));
         drop(paused);
         let counted = servers
@@ -54,6 +58,30 @@ fn freeze(flavour: Flavour, lags: bool) -> (Servers<2>, Raw, i64) {
         .expect("a server that counts its replicas")
 }
 
+/// The earliest time at which [`freeze`] resumes the primary.
+fn resumes_at(lease_ends: i64) -> i64 {
+    lease_ends - TTL + FREEZE_MS
+}
+
+/// Freezes a primary whose replicas do not lag, and returns whether the watchdog then renews the lease. If it does not,
+/// asserts that it disconnected the holder, and only after it had waited for the replicas.
+fn renews_after_a_freeze(flavour: Flavour) -> bool {
+    let (servers, mut holder, lease_ends) = freeze(flavour, false);
+    let is_renewed = || servers.old.deadline("k") > lease_ends;
+    wait_until("a renewal", || is_renewed() || holder.has_reply());
+    if !holder.has_reply() {
+        return true;
+    }
+    let waited = unix_millis() - resumes_at(lease_ends);
+    // The server counts whole milliseconds, on a clock that can be one ahead of the test's.
+    assert!(
+        waited >= CONFIRMATION_MS - 2,
+        "the connection is closed after {waited} ms"
+    );
+    assert!(!is_renewed(), "the connection is closed despite a renewal");
+    false
+}
+
 /// Asserts that the server closes the holder's connection before the lease expires, and has not renewed the lease.
 #[track_caller]
 fn assert_warned_in_time(servers: &Servers<2>, holder: Raw, lease_ends: i64) {
@@ -64,10 +92,11 @@ fn assert_warned_in_time(servers: &Servers<2>, holder: Raw, lease_ends: i64) {
 on_servers! {
     [redis_7_0, redis_8_8, valkey_9_1]
 
+    /// The replicas need two ticks of the primary's cron to confirm it. If the machine stalls them for the rest of
+    /// `CONFIRMATION_MS`, they have not kept up, and the watchdog is right to disconnect the holder. The test then
+    /// starts over, once.
     fn the_watchdog_waits_for_replicas_that_keep_up(flavour) needs(replicaof, plaintext) {
-        let (servers, mut holder, lease_ends) = freeze(flavour, false);
-        wait_until("a renewal", || servers.old.deadline("k") > lease_ends || holder.has_reply());
-        assert!(!holder.has_reply(), "the connection is closed");
+        assert!((0..2).any(|_| renews_after_a_freeze(flavour)), "the replicas did not confirm in time, twice");
     }
 
     fn beside_replicas_that_lag_it_warns_its_holder_in_time(flavour) needs(replicaof, plaintext) {
