@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 use std::iter;
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
@@ -25,6 +25,7 @@ struct Network {
     /// The port of the server behind the proxy.
     server: AtomicU16,
     is_over: AtomicBool,
+    accepted: AtomicUsize,
     held: Mutex<Held>,
     changed: Condvar,
 }
@@ -62,6 +63,7 @@ impl Proxy {
                 if accepting.is_over.load(Ordering::Relaxed) {
                     return;
                 }
+                accepting.accepted.fetch_add(1, Ordering::Relaxed);
                 // On failure the client's connection is dropped, so the error needs no other handling.
                 let _ = accepting.connect(client);
             }
@@ -72,6 +74,11 @@ impl Proxy {
     /// The port on which the proxy listens.
     pub fn port(&self) -> u16 {
         self.port
+    }
+
+    /// How many connections the proxy has accepted so far.
+    pub fn accepted(&self) -> usize {
+        self.network.accepted.load(Ordering::Relaxed)
     }
 
     /// Sets the port of the server behind the proxy.

@@ -4,18 +4,33 @@
 use super::setup::{coordinator, listed, set, start_node, wait_voting, waiter};
 use testkit::quorum_locking::{take, token, wait_held};
 use testkit::waiters::LONG;
-use testkit::{Flavour, Server, on_servers, wait_until};
+use testkit::{Flavour, Proxy, Server, on_servers, wait_until};
 
 const SYNC_MS: i64 = 300;
 
 /// Three nodes and a coordinator with the default timeout.
 fn quorum(flavour: Flavour) -> ([Server; 3], Server) {
-    let nodes = [(); 3].map(|()| start_node(Server::build(flavour).aof()));
-    let host = coordinator(flavour, &listed(&nodes))
+    let nodes = start_nodes(flavour);
+    let host = start_coordinator(flavour, &listed(&nodes));
+    (nodes, host)
+}
+
+fn start_nodes(flavour: Flavour) -> [Server; 3] {
+    [(); 3].map(|()| start_node(Server::build(flavour).aof()))
+}
+
+fn start_coordinator(flavour: Flavour, nodes: &str) -> Server {
+    let host = coordinator(flavour, nodes)
         .config("quorum.node-timeout", "100")
         .start();
     wait_voting(&host, 3);
-    (nodes, host)
+    host
+}
+
+fn proxy_to(node: &Server) -> Proxy {
+    let proxy = Proxy::start();
+    proxy.lead_to(node.port());
+    proxy
 }
 
 fn syncs_take(nodes: &[Server], ms: i64) {
@@ -83,13 +98,23 @@ on_servers! {
     /// A renewal succeeds although two of three nodes are slow to answer a new connection. The test changes a setting
     /// to make the coordinator reconnect.
     fn a_majority_that_is_slow_to_let_the_coordinator_in_still_renews(flavour) {
-        let (nodes, host) = quorum(flavour);
+        let nodes = start_nodes(flavour);
+        let proxies = nodes.each_ref().map(proxy_to);
+        let addresses = proxies.each_ref().map(|proxy| format!("127.0.0.1:{}", proxy.port()));
+        let host = start_coordinator(flavour, &addresses.join(","));
         wait_held(&nodes, "o", take(&host, "o"));
+        let uses_tls = *host.call("CONFIG GET quorum.tls").field("quorum.tls") == *"yes";
+        let before = proxies.each_ref().map(Proxy::accepted);
         let mut busy = [nodes[1].raw(), nodes[2].raw()];
         for client in &mut busy {
             client.send("DEBUG SLEEP 0.6");
         }
         set(&host, "quorum.retry-delay", "51");
+        // With TLS, the coordinator reads its certificates before it connects, and a request waits only one node
+        // timeout for that. Let its probes get past that step, so that the renewal waits for nothing but the logins.
+        if uses_tls {
+            wait_until("new connections", || proxies.iter().zip(before).all(|(proxy, before)| proxy.accepted() > before));
+        }
         assert!(host.call(("LOCK.QRENEW", "k", "o", LONG)).as_int() > 0);
     }
 }
