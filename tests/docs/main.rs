@@ -25,6 +25,7 @@
 
 mod guide;
 mod links;
+mod loopback;
 mod recipes;
 mod shell;
 mod troubleshooting;
@@ -428,7 +429,10 @@ fn play(block: &Block, flavour: Flavour) {
         let place = scene.place(name);
         let client = scene.client(name);
         if let Some(command) = &command {
-            client.send(split(command));
+            let words = split(command);
+            let outcome = loopback::check_command(&words);
+            outcome.unwrap_or_else(|problem| panic!("{}: {problem}", block.place));
+            client.send(words);
         }
         if expected == ["(hung up)"] {
             scene.clients.remove(name).unwrap().wait_until_closed();
@@ -585,13 +589,12 @@ fn settings<'a>(lines: impl IntoIterator<Item = &'a str>) -> Vec<(&'a str, &'a s
 /// Starts a server with these configuration lines, and checks that `CONFIG GET` returns the same values, except for
 /// `notify-keyspace-events`. The module path, address and port are replaced with the test's own.
 fn start_with(lines: &[(&str, &str)], flavour: Flavour) {
-    // A server connects to the examples' addresses, so replace them by closed ports on loopback.
-    let on_loopback = |value: &str| value.replace("10.0.0.", "127.0.0.").replace(":6379", ":1");
+    let on_loopback =
+        |name, value| loopback::setting(name, value).unwrap_or_else(|problem| panic!("{problem}"));
     let mut builder = Server::build(flavour);
     for (name, value) in lines {
-        let value = on_loopback(value);
+        let value = on_loopback(name, value);
         match *name {
-            "replicaof" => panic!("a block must not make the server connect to a primary"),
             // Nothing to do, since test servers load the quorum module by default.
             "loadmodule" if value.ends_with("/libredis_quorum.so") => {}
             "loadmodule" => {
@@ -610,7 +613,7 @@ fn start_with(lines: &[(&str, &str)], flavour: Flavour) {
             assert!(!server.call(("ACL", "GETUSER", user)).is_nil(), "{value}");
         } else if !["loadmodule", "port", "bind", "notify-keyspace-events"].contains(name) {
             let reply = server.call(("CONFIG", "GET", *name));
-            let value = on_loopback(value);
+            let value = on_loopback(name, value);
             assert_eq!(*reply.field(name), value.trim_matches('"'), "{name}");
         }
     }

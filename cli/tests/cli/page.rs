@@ -23,6 +23,7 @@ on_servers! {
                 continue;
             }
             let line = line.replace("127.0.0.1:6379", &address(&server)).replace("127.0.0.1:6380", &address(&replica));
+            cli::check_addresses(&line, &[address(&server), address(&replica)]).unwrap();
             // Expect `doctor` to exit with 1, since the test server is not configured for production.
             let status = i32::from(line.contains("doctor"));
             let (output, _) = cli::command("sh")

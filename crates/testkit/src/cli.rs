@@ -43,11 +43,35 @@ pub fn command(name: impl AsRef<OsStr>) -> Command {
     command
 }
 
+/// Checks that a command line from the documentation names no server but those in `own`, which are `host:port`.
+pub fn check_addresses(line: &str, own: &[String]) -> Result<(), String> {
+    const NAMING: [&str; 7] = ["-h", "--host", "-p", "--port", "-u", "--url", "--to"];
+    /// The options of `top` that take a value. Any other word there that is no option is a server.
+    const OF_TOP: [&str; 3] = ["--interval", "--limit", "--match"];
+
+    let words = line.split([' ', '=']).filter(|word| !word.is_empty());
+    let (mut previous, mut is_top) = ("", false);
+    for word in words.map(|word| word.trim_matches(['\'', '"'])) {
+        let is_joined = word.len() > 2 && ["-h", "-p", "-u"].iter().any(|it| word.starts_with(it));
+        let is_operand = is_top && !word.starts_with('-') && !OF_TOP.contains(&previous);
+        let is_server =
+            word.contains("://") || NAMING.contains(&previous) || is_joined || is_operand;
+        let address = word.strip_prefix("redis://").unwrap_or(word);
+        if is_server && !own.iter().any(|own| own == address) {
+            return Err(format!("{word} is not a server of the test: {line}"));
+        }
+        is_top |= ["top", "redis-lock-top"].contains(&word);
+        previous = word;
+    }
+    Ok(())
+}
+
 /// Runs `redis-lock-top` against `server`, with `arguments` taken from the documentation. Drops their `redis://` URLs,
-/// and makes the program exit after one report. Returns its standard error if it fails.
+/// refuses any other server, and makes the program exit after one report. Returns its standard error if it fails.
 pub fn runs_once(server: &Server, arguments: &[&str]) -> Result<(), String> {
     let mut arguments = arguments.to_vec();
     arguments.retain(|argument| !argument.starts_with("redis://"));
+    check_addresses(&format!("redis-lock-top {}", arguments.join(" ")), &[])?;
     if !arguments.contains(&"--json") && !arguments.contains(&"--once") {
         arguments.push("--once");
     }

@@ -25,8 +25,9 @@ on_every_server! {
     fn what_is_no_list_of_nodes_is_told_why(flavour) needs(plaintext) {
         let server = Server::start(flavour);
         assert_eq!(get(&server, "quorum.nodes"), "");
-        set(&server, "quorum.nodes", "a:1, [::1]:2 b.example:3");
-        let many: Vec<String> = (1..=16).map(|port| format!("a:{port}")).collect();
+        // The coordinator connects to the nodes of a list that it accepts, so those are all on loopback.
+        set(&server, "quorum.nodes", "127.0.0.1:1, [::1]:2 localhost:3");
+        let many: Vec<String> = (1..=16).map(|port| format!("127.0.0.1:{port}")).collect();
         for (list, reason) in [
             ("a", "a has no port"),
             ("a:1,b", "b has no port"),
@@ -42,7 +43,7 @@ on_every_server! {
         ] {
             let reply = server.call(("CONFIG", "SET", "quorum.nodes", list));
             assert!(matches!(&reply, Reply::Error(text) if text.contains(reason)), "{reply:?}");
-            assert_eq!(get(&server, "quorum.nodes"), "a:1,[::1]:2,b.example:3");
+            assert_eq!(get(&server, "quorum.nodes"), "127.0.0.1:1,[::1]:2,localhost:3");
         }
         let reply = server.call(("CONFIG", "SET", "quorum.nodes", b"a\xff:1"));
         assert!(matches!(&reply, Reply::Error(text) if text.contains("not valid UTF-8")), "{reply:?}");

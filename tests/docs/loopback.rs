@@ -1,0 +1,109 @@
+//! Keeps the servers that run the pages' examples from connecting to the hosts that the examples name.
+
+use testkit::Words;
+
+/// The commands and settings that make a server connect to another, or read settings that the test cannot see.
+const REACHING_OUT: [&str; 7] = [
+    "failover",
+    "include",
+    "meet",
+    "migrate",
+    "replicaof",
+    "sentinel",
+    "slaveof",
+];
+
+/// Whether `word` is `quorum.nodes`, or its deprecated form as a setting or as an argument of the module.
+fn is_list_of_nodes(word: &str) -> bool {
+    let word = word.to_ascii_lowercase();
+    word == "quorum.nodes" || word.ends_with("quorum-nodes")
+}
+
+fn reaches_out(word: &str) -> bool {
+    is_list_of_nodes(word) || REACHING_OUT.contains(&word.to_ascii_lowercase().as_str())
+}
+
+/// The value with which a test server can have a page's setting. Each node of a quorum becomes a closed port on
+/// loopback. Any other setting that makes a server connect is an error.
+pub(crate) fn setting(name: &str, value: &str) -> Result<String, String> {
+    if is_list_of_nodes(name) {
+        let nodes = value.split([',', ' ', '"']).filter(|node| !node.is_empty());
+        let replace = |(number, node): (u8, &str)| match node.rsplit_once(':') {
+            Some((_, port)) if port.parse::<u16>().is_ok() => Ok(format!("127.0.0.{number}:1")),
+            _ => Err(format!("{node} has no port")),
+        };
+        let nodes: Result<Vec<_>, _> = (1..).zip(nodes).map(replace).collect();
+        return Ok(nodes?.join(","));
+    }
+    let has_nodes = |word: &str| is_list_of_nodes(word.trim_matches('"'));
+    if reaches_out(name) || value.split(' ').any(has_nodes) {
+        return Err(format!("{name} {value} could make the server connect"));
+    }
+    Ok(value.to_owned())
+}
+
+/// Refuses a session's command that could make the server connect to another.
+pub(crate) fn check_command(command: &Words) -> Result<(), String> {
+    let mut words = command.0.iter().map(|word| String::from_utf8_lossy(word));
+    match words.find(|word| reaches_out(word)) {
+        Some(word) => Err(format!("{word} could make the server connect")),
+        None => Ok(()),
+    }
+}
+
+#[test]
+fn every_host_of_a_setting_is_replaced_or_refused() {
+    for name in ["quorum.nodes", "lock.quorum-nodes"] {
+        let nodes = setting(name, "\"192.168.0.1:7000, a.example:6379 [fd00::1]:2\"");
+        assert_eq!(nodes.unwrap(), "127.0.0.1:1,127.0.0.2:1,127.0.0.3:1");
+    }
+    assert_eq!(setting("appendonly", "yes").unwrap(), "yes");
+    for (name, value) in [
+        ("quorum.nodes", "a.example"),
+        ("replicaof", "10.0.0.2 6379"),
+        ("SLAVEOF", "primary 6379"),
+        ("include", "other.conf"),
+        ("loadmodule", "/libredis_lock.so quorum-nodes a:1"),
+    ] {
+        assert!(setting(name, value).is_err(), "{name}");
+    }
+}
+
+#[test]
+fn a_command_that_connects_is_refused() {
+    let check = |command| check_command(&crate::split(command));
+    assert_eq!(check("CONFIG SET quorum.password secret"), Ok(()));
+    for command in [
+        "CONFIG SET quorum.user a quorum.nodes a:1",
+        "REPLICAOF primary 6379",
+        "CLUSTER MEET 10.0.0.2 6379",
+        "migrate other 6379 k 0 1000",
+    ] {
+        assert!(check(command).is_err(), "{command}");
+    }
+}
+
+#[test]
+fn a_command_line_may_name_only_the_tests_servers() {
+    let check = |line: &str| testkit::cli::check_addresses(line, &["127.0.0.1:7".to_owned()]);
+    for line in [
+        "redis-lock show order:17",
+        "redis-lock run -w 60 job:backup -- ./backup --full",
+        "redis-lock failover --url redis://127.0.0.1:7 --to 127.0.0.1:7",
+    ] {
+        assert_eq!(check(line), Ok(()), "{line}");
+    }
+    for line in [
+        "redis-lock list -h cache",
+        "redis-lock list -hcache",
+        "redis-lock list -p 6379",
+        "redis-lock list --url=cache",
+        "redis-lock list -u redis://127.0.0.1:7,redis://cache",
+        "redis-lock failover --to 10.0.0.2:6379",
+        "redis-lock top cache:6379",
+        "redis-lock-top --once 'rediss://cache'",
+        "redis-lock-top --once cache",
+    ] {
+        assert!(check(line).is_err(), "{line}");
+    }
+}
