@@ -1,5 +1,6 @@
 """The queue: order, notifications, and waiters that leave."""
 
+import math
 import socket
 import time
 
@@ -23,8 +24,9 @@ from .steps import (
     warm_driver,
 )
 
-# Go closes a connection and repeats its request after 100 ms without a reply, or 1 ms sooner.
-GO_REPEATS_AFTER_S = 0.099
+# These packages repeat a request on a new connection before the attempt timeout: Go up to 1 ms
+# before its 100 ms have passed, and Rust after the default response timeout of redis-rs.
+REPEATS_AFTER_S = {"go": 0.099, "rust": 0.5}
 
 
 def lock_twenty_times(driver: Driver) -> float:
@@ -39,7 +41,7 @@ def lock_twenty_times(driver: Driver) -> float:
 
 @scenario(load=Load.URGENT)
 def two_commands_when_nobody_waits(trial):
-    """A stall makes Go repeat a request by design, so that count starts over with new processes."""
+    """A stall can repeat a request by design. The count then starts over with new processes."""
     expected = {"lock.acquire": "calls=20", "lock.release": "calls=20"}
     for _ in range(5):
         server = trial.server()
@@ -51,7 +53,7 @@ def two_commands_when_nobody_waits(trial):
             for name, fields in server.info("commandstats").items()
             if "config" not in name
         }
-        may_repeat = trial.target.version.package == "go" and slowest >= GO_REPEATS_AFTER_S
+        may_repeat = slowest >= REPEATS_AFTER_S.get(trial.target.version.package, math.inf)
         if not may_repeat or (seen == expected and connections_opened(server) == 0):
             break
         trial.note(f"a lock took {slowest:.3f} s, and the server saw {seen}")
