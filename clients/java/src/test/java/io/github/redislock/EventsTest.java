@@ -311,13 +311,17 @@ class EventsTest {
                 locks.getMultiLock(List.of("a", "b")).run(() -> {});
                 assertFalse(locks.get("taken").tryLock(50, TimeUnit.MILLISECONDS));
             }
+            Instant returned = Instant.now();
             List<SpanData> spans = exporter.getFinishedSpanItems();
             assertEquals(4, spans.size());
             for (SpanData span : spans) {
                 assertEquals(request.getSpanContext(), span.getParentSpanContext());
             }
-            SpanData busy = spans.get(3);
-            assertTrue(busy.getEndEpochNanos() - busy.getStartEpochNanos() >= 45_000_000);
+            // The span's end is no measure. The SDK takes it from a clock that it sets when the
+            // request starts, and that lags by any stall at that moment.
+            Instant began = Instant.EPOCH.plusNanos(spans.get(3).getStartEpochNanos());
+            Duration waited = Duration.between(began, returned);
+            assertTrue(waited.toMillis() >= 45, waited::toString);
         }
     }
 }
