@@ -1,11 +1,14 @@
 """A server process of any kind, with a folder and a log of its own."""
 
+import contextlib
 import fcntl
 import os
 import random
+import re
 import socket
 import subprocess
 import tempfile
+import warnings
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
@@ -15,6 +18,9 @@ from .waits import wait_until
 # those that the kernel hands out.
 PORTS = range(7100, 12_000)
 BUS_OFFSET = 10_000
+
+# The first lines of a crash report, or the module's line for a panic that it caught.
+FAULT = re.compile(r"BUG REPORT START.*(?:\n.*){0,20}|a bug, the command is given up.*")
 
 
 def free_port() -> int:
@@ -88,5 +94,10 @@ class Process(subprocess.Popen[bytes]):
         return self._log.read_text(errors="replace")
 
     def stop(self) -> None:
+        """Kills the process, and warns if its log shows a crash or a panic."""
         self.kill()
         self.wait()
+        with contextlib.suppress(FileNotFoundError):
+            for fault in FAULT.findall(self.log()):
+                # pytest shows a warning even if the test that caused it has passed.
+                warnings.warn(f"in {self._log}: {fault}", stacklevel=1)

@@ -20,12 +20,11 @@ func check(t *testing.T, err error) {
 // newServer returns the client of a server that only this test uses.
 func newServer(t *testing.T, settings ...string) *redis.Client {
 	address := freeAddress()
-	server := startServer(address, settings...)
+	stop := startServer(address, settings...)
 	client := redis.NewClient(&redis.Options{Addr: address})
 	t.Cleanup(func() {
 		client.Close()
-		server.Process.Kill()
-		server.Wait()
+		stop()
 	})
 	return client
 }

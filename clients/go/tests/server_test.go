@@ -28,14 +28,13 @@ var module = cmp.Or(os.Getenv("REDIS_LOCK_MODULE"), "../../../target/release/lib
 
 func TestMain(m *testing.M) {
 	address = freeAddress()
-	server := startServer(address)
+	stop := startServer(address)
 	code := m.Run()
-	server.Process.Kill()
-	server.Wait()
+	stop()
 	os.Exit(code)
 }
 
-func startServer(address string, settings ...string) *exec.Cmd {
+func startServer(address string, settings ...string) (stop func()) {
 	_, port, _ := net.SplitHostPort(address)
 	servers := cmp.Or(os.Getenv("REDIS_LOCK_SERVERS"), "../../../.servers")
 	server := exec.Command(servers+"/default/server",
@@ -52,11 +51,33 @@ func startServer(address string, settings ...string) *exec.Cmd {
 	for lines := bufio.NewScanner(output); lines.Scan(); {
 		fmt.Fprintln(&text, lines.Text())
 		if strings.Contains(lines.Text(), "Ready to accept connections") {
-			return server
+			ended := make(chan struct{})
+			go func() {
+				defer close(ended)
+				showFaults(lines)
+			}()
+			return func() {
+				server.Process.Kill()
+				<-ended
+				server.Wait()
+			}
 		}
 	}
 	log.Fatalf("the server ended:\n%s", &text)
 	return nil
+}
+
+// showFaults prints the first lines of a crash report, and the module's line for each panic that it caught. It does so
+// at once, because a test that panics or times out stops no server.
+func showFaults(lines *bufio.Scanner) {
+	for left := 0; lines.Scan(); left-- {
+		if strings.Contains(lines.Text(), "BUG REPORT START") {
+			left = 20
+		}
+		if left > 0 || strings.Contains(lines.Text(), "a bug, the command is given up") {
+			fmt.Fprintln(os.Stderr, lines.Text())
+		}
+	}
 }
 
 const firstPort, ports = 12_000, 20_000

@@ -11,12 +11,16 @@ export const MODULE = process.env.REDIS_LOCK_MODULE ?? `${ROOT}target/release/li
 const SERVERS = process.env.REDIS_LOCK_SERVERS ?? `${ROOT}.servers`;
 const SERVER = process.env.REDIS_LOCK_SERVER ?? `${SERVERS}/default/server`;
 
+/** The first lines of a crash report, or the module's line for a panic that it caught. */
+const FAULT = /BUG REPORT START.*(?:\n.*){0,20}|a bug, the command is given up.*/g;
+
 /** A Redis server with the module, on a free port. */
 export class Server {
   private constructor(
     readonly port: number,
     private readonly folder: string,
     private readonly process: ChildProcess,
+    private readonly closed: Promise<void>,
   ) {}
 
   static async start(...settings: string[]): Promise<Server> {
@@ -26,6 +30,9 @@ export class Server {
     const words = [...own, "--loadmodule", MODULE, ...settings];
     const process = spawn(SERVER, words);
     let log = "";
+    const closed = once(process, "close").then(() => {
+      for (const fault of log.match(FAULT) ?? []) console.error(fault);
+    });
     await new Promise<void>((resolve, reject) => {
       process.once("exit", () => reject(new Error(`the server ended:\n${log}`)));
       process.stdout.on("data", (text) => {
@@ -33,12 +40,12 @@ export class Server {
         if (log.includes("Ready to accept connections")) resolve();
       });
     });
-    return new Server(port, folder, process);
+    return new Server(port, folder, process, closed);
   }
 
   async stop(): Promise<void> {
     this.process.kill("SIGKILL");
-    await once(this.process, "exit");
+    await this.closed;
     await rm(this.folder, { recursive: true });
   }
 }

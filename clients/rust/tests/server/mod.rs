@@ -4,12 +4,13 @@
 
 use std::env;
 use std::fs;
+use std::io::{self, BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::thread;
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use redis::{Client, cmd};
@@ -19,6 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub(crate) struct Server {
     port: u16,
     process: Child,
+    log_reader: Option<JoinHandle<()>>,
     folder: PathBuf,
 }
 
@@ -103,16 +105,18 @@ impl Server {
         let settings = format!("bind 127.0.0.1\nport {port}\n{settings}\n");
         fs::write(folder.join("server.conf"), settings).expect("a new file");
         let program = path("REDIS_LOCK_SERVERS", "../../.servers").join("default/server");
-        let process = Command::new(program)
+        let mut process = Command::new(program)
             .arg("server.conf")
             .args(arguments)
             .current_dir(&folder)
-            .stdout(Stdio::null())
+            .stdout(Stdio::piped())
             .spawn()
             .expect("the server is there");
+        let log = process.stdout.take().expect("a pipe");
         let server = Self {
             port,
             process,
+            log_reader: Some(thread::spawn(|| show_faults(log))),
             folder,
         };
         let deadline = Instant::now() + PATIENCE;
@@ -148,7 +152,25 @@ impl Drop for Server {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
+        let _ = self.log_reader.take().map(JoinHandle::join);
         let _ = fs::remove_dir_all(&self.folder);
+    }
+}
+
+/// Prints the first lines of a crash report, and the module's line for each panic that it caught.
+/// It does so at once, because a test may wait for ever for a server that has crashed.
+fn show_faults(log: ChildStdout) {
+    let mut left = 0_u8;
+    for line in BufReader::new(log).split(b'\n').map_while(Result::ok) {
+        let line = String::from_utf8_lossy(&line);
+        if line.contains("BUG REPORT START") {
+            left = 20;
+        }
+        if left > 0 || line.contains("a bug, the command is given up") {
+            // The test harness would hold back what `eprintln!` prints.
+            let _ = writeln!(io::stderr(), "{line}");
+        }
+        left = left.saturating_sub(1);
     }
 }
 

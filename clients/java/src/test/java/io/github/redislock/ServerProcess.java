@@ -2,6 +2,7 @@ package io.github.redislock;
 
 import java.io.File;
 import java.io.IOException;
+import java.io.UncheckedIOException;
 import java.net.BindException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
@@ -16,6 +17,7 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.regex.Pattern;
 
 /**
  * A server with the module. It needs no Redis client, and so serves tests that run with every
@@ -34,11 +36,16 @@ class ServerProcess implements AutoCloseable {
     /** Starts at a random port, so that concurrent test programs rarely try the same ones. */
     private static final AtomicInteger NEXT_PORT = new AtomicInteger(new Random().nextInt(PORTS));
 
+    /** The first lines of a crash report, or the module's line for a panic that it caught. */
+    private static final Pattern FAULT =
+            Pattern.compile("BUG REPORT START.*(?:\\n.*){0,20}|a bug, the command is given up.*");
+
     final int port;
 
     /** A replica stores its primary's snapshot, even if it never saves. */
     private final File folder = Files.createTempDirectory("redis-lock-").toFile();
 
+    private final File log = new File(folder, "log");
     private final Process process;
 
     ServerProcess() throws Exception {
@@ -63,12 +70,12 @@ class ServerProcess implements AutoCloseable {
                         "--loadmodule",
                         MODULE.toRealPath().toString());
         builder.command().addAll(List.of(settings));
-        process = builder.redirectOutput(ProcessBuilder.Redirect.DISCARD).start();
+        process = builder.redirectOutput(log).start();
         waitUntil(
                 "the server answers",
                 () -> {
                     if (!process.isAlive()) {
-                        throw new IllegalStateException("the server ended");
+                        throw new IllegalStateException("the server ended:\n" + readLog());
                     }
                     try {
                         return call("PING").equals("+PONG");
@@ -155,8 +162,17 @@ class ServerProcess implements AutoCloseable {
         process.destroy();
         // Tests may close a server twice.
         if (folder.exists()) {
+            FAULT.matcher(readLog()).results().forEach(fault -> System.err.println(fault.group()));
             List.of(folder.listFiles()).forEach(File::delete);
             folder.delete();
+        }
+    }
+
+    private String readLog() {
+        try {
+            return Files.readString(log.toPath(), StandardCharsets.ISO_8859_1);
+        } catch (IOException unreadable) {
+            throw new UncheckedIOException(unreadable);
         }
     }
 
