@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from testkit import MODULE, ROOT, SERVERS, flavours
+from testkit.repeats import HUNG
 
 NEWEST = "newest"
 BUILDS = ROOT / "target/clients"
@@ -97,17 +98,21 @@ class Target:
 
 def run_script(script: str, folder: Path, environment: dict[str, str]) -> None:
     """Runs bash, and raises an error with the output if a command fails."""
-    done = subprocess.run(
-        ["bash", "-eu", "-o", "pipefail", "-c", script],
-        cwd=folder,
-        env=environment,
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        errors="replace",
-        timeout=COMMAND_TIMEOUT_S,
-        check=False,
-    )
+    try:
+        done = subprocess.run(
+            ["bash", "-eu", "-o", "pipefail", "-c", script],
+            cwd=folder,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            errors="replace",
+            timeout=COMMAND_TIMEOUT_S,
+            check=False,
+        )
+    except subprocess.TimeoutExpired as late:
+        output = (late.stdout or b"").decode(errors="replace")
+        raise RuntimeError(f"{HUNG} after {COMMAND_TIMEOUT_S} s:\n{script}\n{output}") from None
     if done.returncode:
         raise RuntimeError(f"exit status {done.returncode} of\n{script}\n{done.stdout}")
 

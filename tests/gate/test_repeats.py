@@ -167,6 +167,7 @@ class Rules(Planted):
             "process didn't exit successfully (signal: 6, SIGABRT: process abort signal)",
             "RuntimeError: exit status 139 of",
             "EOFError: the driver ended",
+            "RuntimeError: the command was ended because it hung after 1800 s:",
             "WARNING: DATA RACE",
             "panic: runtime error: invalid memory address or nil pointer dereference",
             "fatal error: concurrent map writes",

@@ -15,6 +15,8 @@ from pathlib import Path
 
 # crates/testkit/src/set_up.rs prints the same line.
 SET_UP_FAILED = "the test's set-up failed"
+# A server's crash can hang a package's test command, whose output then may not show the crash.
+HUNG = "the command was ended because it hung"
 
 # More failures in one run are no chance, and repeating them one by one could take hours.
 MOST_REPEATS = 10
@@ -25,6 +27,7 @@ SIGNS_OF_A_CRASH = (
     r"a bug, the command is given up|ERR internal error",
     r"SIG(SEGV|ABRT|BUS|ILL)\b|Segmentation fault|exit status (-(4|6|7|11)|13[2459])\b",
     r"the driver ended",
+    HUNG,
     # A Rust panic in shipped code. Those of tests and of the test kit are ordinary failures.
     r"panicked at (cli/|clients/rust/|crates/(?!testkit)[\w-]+/)?src/",
     # Go, Python, Java and Node.js.
