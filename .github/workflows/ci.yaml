@@ -40,7 +40,8 @@ jobs:
       matrix:
         stage: ${{ fromJSON(needs.list.outputs.stages) }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    # The `env` context is not available here.
+    timeout-minutes: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 180 || 40 }}
     permissions: {contents: read}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
@@ -74,6 +75,8 @@ jobs:
             target
           key: ${{ matrix.stage }}-${{ steps.rust.outputs.version }}-${{ hashFiles('Cargo.lock', 'scripts/install-deps', 'scripts/deps/*', 'clients/conformance/packages/*') }}
           restore-keys: ${{ matrix.stage }}-${{ steps.rust.outputs.version }}-
+      # Ubuntu denies an ordinary user the namespace in which the gate's tests have only loopback.
+      - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run ${LONG:+--long} "$STAGE"
         env:
           STAGE: ${{ matrix.stage }}
