@@ -191,12 +191,14 @@ def run_scenario(scenario, targets):
 
 
 def run_scenarios(report, runs, jobs):
+    checks = []
+
     def submit(pool, load):
         for scenario, targets in runs:
             if (Load.ALONE if targets[0].version.alone else scenario.load) is load:
                 name = f"{' '.join(map(str, targets))}  {scenario.name}"
                 check = partial(report.check, is_safety_check=scenario.is_safety_check)
-                pool.submit(check, name, run_scenario, scenario, targets)
+                checks.append(pool.submit(check, name, run_scenario, scenario, targets))
 
     with ThreadPoolExecutor(jobs) as light, ThreadPoolExecutor(max(1, jobs // 5)) as heavy:
         submit(light, Load.LIGHT)
@@ -206,6 +208,9 @@ def run_scenarios(report, runs, jobs):
     with ThreadPoolExecutor(1) as alone:
         submit(alone, Load.ALONE)
         submit(alone, Load.FULL)
+    # An error in the report itself must not pass for a success.
+    for check in checks:
+        check.result()
 
 
 def for_each_version(versions, work):

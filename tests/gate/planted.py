@@ -6,6 +6,7 @@ FILE gets a line for each attempt. HOW is a key of FIRST_ATTEMPTS, or `always`.
 """
 
 import contextlib
+import signal
 import sys
 import traceback
 from functools import partial
@@ -29,6 +30,17 @@ def crash_the_server(start):
     server.call("DEBUG", "SEGFAULT")
 
 
+def kill_the_server_in_silence(start):
+    server = start("--crash-log-enabled", "no")
+    server.process.send_signal(signal.SIGSEGV)
+    server.process.wait()
+    server.call("PING")
+
+
+def exit_from_the_test(_start):
+    sys.exit("planted exit")
+
+
 def fail_after_an_expected_refusal(start):
     try:
         fail_the_set_up(start)
@@ -40,6 +52,8 @@ FIRST_ATTEMPTS = {
     "check": fail_a_check,
     "set-up": fail_the_set_up,
     "crash": crash_the_server,
+    "silent crash": kill_the_server_in_silence,
+    "exit": exit_from_the_test,
     "check after a refusal": fail_after_an_expected_refusal,
 }
 

@@ -71,6 +71,10 @@ class PythonRunners(Planted):
 
     def test_a_crash_of_a_server_is_not_repeated(self):
         self.check("scenario", "crash", NOT_REPEATED)
+        self.check("scenario", "silent crash", NOT_REPEATED)
+
+    def test_a_scenario_without_a_verdict_does_not_pass(self):
+        self.check("scenario", "exit", NOT_REPEATED)
 
     def test_the_long_run_repeats_nothing(self):
         self.check("scenario", "check", NOT_REPEATED, in_gate=False)
@@ -120,12 +124,13 @@ class RustPrograms(Planted):
 
     PANIC = "thread 't' panicked at tests/t.rs:1:1:\nplanted\n"
 
-    def check(self, suite, printed, expected, end="exit 101"):
+    def check(self, suite, printed, expected, begin=":", end="exit 101"):
         environment = self.begin()
         report = f"\nfailures:\n\n---- t stdout ----\n{printed}\n\nfailures:\n    t\n"
         program = self.script(
             f"""echo attempt >>attempts
-            if [ "$(wc -l <attempts)" -eq 1 ]; then echo {shlex.quote(report)}; {end}; fi"""
+            [ "$(wc -l <attempts)" -eq 1 ] || exit 0
+            {begin}; echo {shlex.quote(report)}; {end}"""
         )
         with mock.patch.dict(os.environ, environment), contextlib.redirect_stdout(io.StringIO()):
             binary = Binary(suite, suite, str(program), self.home)
@@ -142,6 +147,10 @@ class RustPrograms(Planted):
         in_set_up = f"{self.PANIC}{SET_UP_FAILED}\n"
         self.check("system", 2 * in_set_up, FLAKY)
         self.check("system", self.PANIC + in_set_up, NOT_REPEATED)
+
+    def test_a_panic_that_a_child_writes_past_the_harness_is_not_repeated(self):
+        child = "echo thread main panicked at cli/src/run/mod.rs:1:1: >&2"
+        self.check("cli", self.PANIC, NOT_REPEATED, begin=child)
 
     def test_a_program_that_dies_is_not_repeated(self):
         self.check("server", self.PANIC, NOT_REPEATED, end="kill -KILL $$")
@@ -166,6 +175,7 @@ class Rules(Planted):
             "thread 'tokio-runtime-worker' panicked at src/lease/held.rs:1:1:",
             "process didn't exit successfully (signal: 6, SIGABRT: process abort signal)",
             "RuntimeError: exit status 139 of",
+            "ExitStatus(unix_wait_status(139))",
             "EOFError: the driver ended",
             "RuntimeError: the command was ended because it hung after 1800 s:",
             "WARNING: DATA RACE",

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from testkit.repeats import SET_UP_FAILED, Failure
+from testkit.repeats import CRASH, SET_UP_FAILED, Failure
 
 from . import ROOT
 from .binaries import Binary
@@ -48,6 +48,7 @@ def run(binary: Binary, tests: Sequence[str], launch: Launch) -> tuple[int, str]
         cwd=binary.folder,
         env={**os.environ, **launch.environment},
         stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
         text=True,
         errors="replace",
     ) as process:
@@ -84,10 +85,13 @@ def run_tests(binary: Binary, tests: Sequence[str], launch: Launch) -> list[Fail
     if status != TESTS_FAILED or not failed:
         name = f"{binary.name}{launch.label}, which ended with status {status}"
         return [Failure(name, output, lambda: False, concerns_safety=True)]
+    # A child process can write past the harness, so its crash may belong to any of the tests.
+    uncaptured = output.partition("\nfailures:\n")[0].splitlines(keepends=True)
+    crashes = "".join(filter(CRASH.search, uncaptured))
     return [
         Failure(
             f"{binary.name} {test}{launch.label}",
-            text,
+            text + crashes,
             partial(passes, test),
             concerns_safety=binary.suite in SAFETY_SUITES and not failed_in_set_up(text),
         )

@@ -8,9 +8,12 @@ import re
 import socket
 import subprocess
 import tempfile
+import threading
 import warnings
+import weakref
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
+from typing import ClassVar
 
 from .waits import wait_until
 
@@ -66,10 +69,14 @@ def _is_free(port: int) -> bool:
 class Process(subprocess.Popen[bytes]):
     """Runs a command in `home`, and appends its output to the file `log` there."""
 
+    _all: ClassVar[weakref.WeakSet["Process"]] = weakref.WeakSet()
+    _all_lock = threading.Lock()
+
     def __init__(
         self, command: Iterable[object], home: Path, environment: Mapping[str, str] | None = None
     ) -> None:
         self._log = home / "log"
+        self._is_stopped = False
         with self._log.open("ab") as log:
             super().__init__(
                 list(map(str, command)),
@@ -79,6 +86,17 @@ class Process(subprocess.Popen[bytes]):
                 stdout=log,
                 stderr=log,
             )
+        with self._all_lock:
+            self._all.add(self)
+
+    @classmethod
+    def started_under(cls, folder: Path) -> list["Process"]:
+        with cls._all_lock:
+            return [process for process in cls._all if process._log.is_relative_to(folder)]
+
+    def has_died(self) -> bool:
+        """Whether a signal has ended the process, other than that of `stop`."""
+        return not self._is_stopped and (self.poll() or 0) < 0
 
     def wait_until_ready(self, is_ready: Callable[[], object]) -> None:
         """Raises an error with the log if the process exits first. No failure leaves it running."""
@@ -95,6 +113,10 @@ class Process(subprocess.Popen[bytes]):
 
     def stop(self) -> None:
         """Kills the process, and warns if its log shows a crash or a panic."""
+        if self.has_died():
+            warnings.warn(f"the server ended with {self.returncode} during the test", stacklevel=1)
+        else:
+            self._is_stopped = True
         self.kill()
         self.wait()
         with contextlib.suppress(FileNotFoundError):

@@ -13,6 +13,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from .process import Process
+
 # crates/testkit/src/set_up.rs prints the same line.
 SET_UP_FAILED = "the test's set-up failed"
 # A server's crash can hang a package's test command, whose output then may not show the crash.
@@ -26,6 +28,7 @@ SIGNS_OF_A_CRASH = (
     # A panic that the module has caught.
     r"a bug, the command is given up|ERR internal error",
     r"SIG(SEGV|ABRT|BUS|ILL)\b|Segmentation fault|exit status (-(4|6|7|11)|13[2459])\b",
+    r"unix_wait_status\((4|6|7|11|13[2459])\)",
     r"the driver ended",
     HUNG,
     # A Rust panic in shipped code. Those of tests and of the test kit are ordinary failures.
@@ -91,8 +94,12 @@ def record(failure: Failure, folder: Path) -> None:
 
 
 def crash_reports(home: Path) -> list[str]:
-    """The beginning of the first crash report in each log under `home`."""
-    reports = []
+    """The servers under `home` that a signal ended, and the start of each crash report there."""
+    reports = [
+        f"the server ended with signal {-process.returncode} during the test"
+        for process in Process.started_under(home)
+        if process.has_died()
+    ]
     for path in filter(Path.is_file, home.rglob("*log")):
         log = path.read_text(errors="replace")
         if crash := CRASH.search(log):

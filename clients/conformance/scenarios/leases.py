@@ -19,7 +19,7 @@ from .steps import (
 )
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.PACKAGES, safety=True)
 def extend_replaces_the_lease(trial):
     server = trial.server()
     driver = warm_driver(trial, server)
@@ -37,7 +37,7 @@ def extend_replaces_the_lease(trial):
     assert all(lock.release() for lock in locks.values())
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.PACKAGES, safety=True)
 def refusals_keep_the_lock(trial):
     server = trial.server("--lock.max-ttl", 60_000)
     server.call("LOCK.QUIET", "END")

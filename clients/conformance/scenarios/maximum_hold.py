@@ -58,7 +58,7 @@ def take_within_limit(server: Server, command: str) -> object:
     return server.call(command, "stopped", "runner", 1000, "BLOCK", 2000 + SLACK_S * 1000)
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.PACKAGES, safety=True)
 def on_a_server(trial: Trial) -> None:
     server = trial.server()
     driver = warm_driver(trial, server)
@@ -66,7 +66,7 @@ def on_a_server(trial: Trial) -> None:
     is_stopped(driver, lambda: take_within_limit(server, "LOCK.ACQUIRE"))
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.PACKAGES, safety=True)
 def over_a_quorum(trial: Trial) -> None:
     quorum = Quorum(trial, nodes=1)
     driver = warm_driver(trial, quorum)

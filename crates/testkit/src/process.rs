@@ -171,6 +171,8 @@ impl Drop for Process {
         if !self.over {
             if !failing {
                 health = self.check();
+            } else if let Some(status) = self.ended() {
+                show_end(status);
             }
             self.kill();
         }
@@ -188,6 +190,15 @@ impl Drop for Process {
             errors.join("\n")
         );
     }
+}
+
+/// Tells a failing test's output that its server has ended, which can leave no trace in the log.
+#[allow(
+    clippy::print_stderr,
+    reason = "the test harness adds it to the test's output"
+)]
+fn show_end(status: ExitStatus) {
+    eprintln!("the server ended with {status} during the test");
 }
 
 /// Writes the end of a log to the output of a failing test.
