@@ -116,7 +116,7 @@ def cases():
 def guards_data(case):
     """Whether the case follows steps that could cost an operator's data."""
     test = case[0]
-    modules = (data_safety, first_installation, script_guards, set_up)
+    modules = (data_safety, first_installation, loading, script_guards, set_up)
     # missing_write needs an older release than the last, which the gate does not build.
     if test is script_guards.missing_write:
         return False
@@ -124,11 +124,12 @@ def guards_data(case):
 
 
 def sample(cases):
-    """One upgrade, and each test that guards data once. Its name chooses among its cases."""
-    by_test = {}
+    """One upgrade, and each test that guards data once per layout. Its name chooses the server."""
+    groups = {}
     for case in filter(guards_data, cases):
-        by_test.setdefault(case[0], []).append(case)
-    chosen = [its[zlib.crc32(test.__name__.encode()) % len(its)] for test, its in by_test.items()]
+        test, _, *layout = case
+        groups.setdefault((test, *layout), []).append(case)
+    chosen = [its[zlib.crc32(its[0][0].__name__.encode()) % len(its)] for its in groups.values()]
     return [next(case for case in cases if case[0] is upgrade.from_last_release), *chosen]
 
 
