@@ -47,7 +47,7 @@ gate_stage() { # STAGE
 # The packages work, and the same files give the same packages.
 check_packages() {
   local packed
-  scripts/install-deps --test-package && rm -rf dist && make package test-package &&
+  scripts/install-deps --test-package && rm -rf dist && make package test-package && ls dist/*.{deb,rpm,tar.gz} &&
     packed=$(cat dist/SHA256SUMS) && make package && diff dist/SHA256SUMS - <<<"$packed"
 }
 

@@ -73,7 +73,7 @@ const CODE: [&str; 11] = [
 ];
 
 /// The folders from which code blocks may be excerpted. `make test-clients` runs the examples and interoperability
-/// tests, each client package tests its own examples and README, and CI builds and checks `packaging`.
+/// tests, each client package tests its own examples and README, and the long run builds and checks `packaging`.
 const SOURCES: [&str; 5] = [
     "clients",
     "examples",

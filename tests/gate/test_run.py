@@ -20,6 +20,7 @@ done
 FLAKY = """mkdir -p "$REDIS_LOCK_FLAKY"
 printf 'server NAME\\nAssertionError: first failure of NAME\\n' >"$REDIS_LOCK_FLAKY/NAME.log"
 """
+PACKAGE = "mkdir -p dist && touch dist/a.deb dist/a.rpm dist/a.tar.gz && echo sums >dist/SHA256SUMS"
 FAILS_ONCE = "[ -e failed ] || { touch failed; echo 'error: no route to the mirror'; exit 1; }"
 
 
@@ -30,7 +31,7 @@ class Run(unittest.TestCase):
         self.write("bin/make", MAKE)
         self.write("scripts/install-deps", ":")
         self.write("scripts/test", "make servers")
-        self.write("planted/package", "mkdir -p dist && echo sums >dist/SHA256SUMS")
+        self.write("planted/package", PACKAGE)
         self.write("scripts/loopback-only", 'ISOLATED=yes exec "$@"')
 
     def write(self, name, text):
@@ -106,7 +107,8 @@ class Run(unittest.TestCase):
         self.assertRegex(self.run_ci(), r"FLAKY the stage setup-lint\n.*\n  error: no route")
         self.write("planted/setup-lint", "exit 1")
         self.assertNotIn("FLAKY", self.run_ci(status=1))
-        self.assertEqual(len(self.calls("setup-lint")), 2)
+        # Its runners must not repeat as well.
+        self.assertEqual(self.calls("setup-lint"), ["setup-lint isolated=no repeats="] * 2)
 
     def test_no_stage_of_linters_or_tests_is_repeated_as_a_whole(self):
         samples = ("sample", "runbooks-sample", "partitions-sample", "clients-sample")

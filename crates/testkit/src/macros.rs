@@ -23,7 +23,7 @@ macro_rules! on_every_server {
 }
 
 /// Like [`on_every_server`], but only for the server versions in the leading list, such as `[redis_8_8, valkey_9_1]`.
-/// Use it for a test that CI need not repeat on every server.
+/// Use it for a test that the long run need not repeat on every server.
 ///
 /// `make test` runs the test on whichever server the machine has, even if that is not in the list. A test for a feature
 /// that some servers lack must therefore also declare the feature in `needs(...)`: see `FEATURES` in
