@@ -440,7 +440,7 @@ $(RELEASES)/%-command:
 
 # These three need root, or sudo. SEEDS=1-25 runs a long history of each layout for each seed, LAYOUTS="sentinel quorum3" only these.
 .PHONY: test-partitions test-partitions-sample gaps
-AS_ROOT = $(if $(filter 0,$(shell id -u)),,sudo --preserve-env env "PATH=$$PATH" "HOME=$$HOME" "PYTHONPATH=$$PYTHONPATH")
+AS_ROOT = $(if $(filter 0,$(shell id -u)),,sudo --preserve-env env "PATH=$$PATH:/usr/sbin:/sbin" "HOME=$$HOME" "PYTHONPATH=$$PYTHONPATH")
 test-partitions gaps: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
 test-partitions test-partitions-sample gaps test-gate: export PYTHONPATH = $(CURDIR)/tools:$(CURDIR)/clients/python:$(abspath $(TARGET))/runbooks
 test-partitions: servers $(TARGET)/runbooks/redis ## Check histories under real network partitions, as root

@@ -154,7 +154,8 @@ need_for() { # OPTION
     --test-arm64) need qemu-user qemu has qemu-aarch64 ;;
     --partitions)
       need iproute2 iproute2mac has ip
-      need nftables nftables has nft
+      # An ordinary user's PATH lacks /usr/sbin on Debian.
+      has nft >/dev/null || need nftables nftables any_file /usr/sbin/nft
       need etcd-server etcd has etcd
       ;;
     --host)
