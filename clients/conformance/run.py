@@ -221,8 +221,10 @@ def for_each_version(versions, work):
             if version.package == package:
                 work(version)
 
+    packages = dict.fromkeys(version.package for version in versions)
     with ThreadPoolExecutor(PACKAGES_AT_ONCE) as pool:
-        list(pool.map(run_package, dict.fromkeys(version.package for version in versions)))
+        # Python's tests take longest, so they start first.
+        list(pool.map(run_package, sorted(packages, key=lambda package: package != "python")))
 
 
 def main():
