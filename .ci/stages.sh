@@ -3,7 +3,7 @@
 
 # These download and build. The stages after them need no network, apart from the linters.
 preparations=(setup build build-last-release setup-lint build-clients)
-gate=(lint test sample scripts upgrade runbooks partitions clients)
+gate=(lint test sample scripts partitions upgrade runbooks clients)
 long=(
   test full-servers servers newest-server modes valgrind oldest-rust long-fuzz instructions
   releases runbooks stop-hook partitions monitoring

@@ -8,10 +8,11 @@ most_flaky=2
 show_causes() { # FILE
   local causes
   # The cause of a panic is on the next line, and that of a failure in Python on a line with the exception's name.
-  # The second pattern adds the values of a failed `assert_eq!`, the failures of Go, Node.js and Maven, and crashes.
+  # The last two patterns add the values of a failed `assert_eq!`, crashes, and the failures of Go, Node.js, Maven and pytest.
   causes=$(sed -En -e '/^thread .* panicked/{N;p;d;}' \
-    -e '/^(FAILED|FAIL:|failed:|not repeated:|error|[A-Za-z_.]+Error\b|make.*\*\*\*)|\.\.\. FAILED$/{p;d;}' \
-    -e '/^ *(left:|right:|--- FAIL|not ok|\[ERROR\]  |panic:|fatal error:)|DATA RACE|BUG REPORT START/p' "$1")
+    -e '/^(FAILED|FAIL:|failed:|not repeated:|error|[A-Za-z_.]+Error\b)|\.\.\. FAILED$/{p;d;}' \
+    -e '/^ *(left:|right:|--- FAIL|not ok|\[ERROR\]  |panic:|fatal error:)|DATA RACE|BUG REPORT START/{p;d;}' \
+    -e '/^(E  |[^ ]+\.py:[0-9]+: )/p' "$1")
   awk '!seen[$0]++ { print "  " substr($0, 1, 300) }' <<<"${causes:-$(tail -n 10 "$1")}"
 }
 

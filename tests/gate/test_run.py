@@ -95,12 +95,18 @@ class Run(unittest.TestCase):
         self.plant_flaky("test-sample", "three")
         self.assertIn("3 tests were flaky", self.run_ci(status=1))
 
-    def test_records_of_an_earlier_run_do_not_count(self):
+    def test_records_of_an_earlier_run_stay_but_do_not_count(self):
         self.plant_flaky("test", "one", "two", "three")
         self.run_ci("test", status=1)
         self.assertNotIn("FLAKY", self.run_ci("sample"))
         self.write("planted/test", ":")
         self.assertNotIn("FLAKY", self.run_ci("test"))
+        self.assertEqual(len(list(self.home.glob("target/ci/flaky/*/test/*.log"))), 3)
+
+    def test_the_summary_shows_the_cause_of_a_failure(self):
+        for cause in ("E   TimeoutError: late", "--- FAIL: TestLate", "a cause of no known form"):
+            self.write("planted/test", f"echo '{cause}'; echo 'make: *** [test] Error 1'; exit 1")
+            self.assertIn(f".ci/run test\n  {cause}\n", self.run_ci("test", status=1))
 
     def test_a_failed_download_is_repeated_once(self):
         self.write("planted/setup-lint", FAILS_ONCE)
