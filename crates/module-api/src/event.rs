@@ -155,6 +155,11 @@ type KeyName = (i32, Box<[u8]>);
 /// Expired keys whose event could not be delivered to the module. See [`Context::next_expired`].
 static EXPIRED: MainThread<RefCell<Vec<KeyName>>> = MainThread(RefCell::new(Vec::new()));
 
+/// Frees the list of expired keys. Called before the server unloads the module.
+pub(crate) fn free_expired() {
+    EXPIRED.0.take();
+}
+
 /// The callback for keyspace notifications.
 unsafe extern "C" fn on_keyspace_event<M: Module>(
     ctx: *mut raw::RedisModuleCtx,

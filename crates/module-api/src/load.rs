@@ -4,9 +4,10 @@ use super::api::{ERR, OK, api, first_missing, is_valkey};
 use super::args::Args;
 use super::client_call::IS_RUNNING;
 use super::context::Context;
-use super::event::Topic;
+use super::event::{Topic, free_expired};
 use super::library::check_is_current;
 use super::module::Module;
+use super::notifications::free_pending;
 use super::panic::{guard, install_hook, remove_hook};
 use super::spec::{add_category, register};
 use super::state::{Shared, with_state};
@@ -112,6 +113,8 @@ pub unsafe fn on_load<M: Module>(
 /// Frees the module's state before the server unloads its code.
 fn clean_up<M: Module>() {
     guard(|| with_state::<M, _>(|shared| *shared = Shared::default()));
+    guard(free_pending);
+    guard(free_expired);
     free_constants();
     remove_hook();
 }

@@ -92,6 +92,11 @@ impl Context<'_> {
     }
 }
 
+/// Frees the queue. Called before the server unloads the module.
+pub(crate) fn free_pending() {
+    PENDING.0.take();
+}
+
 /// Whether any notification is queued.
 pub(crate) fn are_pending() -> bool {
     !PENDING.0.borrow().is_empty()
