@@ -5,6 +5,7 @@ pub(crate) mod cluster;
 mod diagnosis;
 mod environment;
 mod node;
+pub(crate) mod node_table;
 mod options;
 mod target;
 mod tls;

@@ -3,7 +3,6 @@
 mod clock;
 pub(crate) mod coordinator;
 pub(crate) mod discovery;
-pub(crate) mod node_table;
 pub(crate) mod rights;
 pub(crate) mod sentinel_rights;
 pub(crate) mod sentinels;

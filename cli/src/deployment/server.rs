@@ -1,6 +1,7 @@
 //! A connection that reopens itself, accessors for `INFO` fields, and a helper to poll a server until its state
 //! changes.
 
+use crate::connect::node_table::NodeTable;
 use crate::connect::{Address, Connection, Node};
 use crate::failure::{Failure, Result, status};
 use crate::reply::{info_field, info_lines};
@@ -55,6 +56,11 @@ impl Server {
     pub(crate) fn info(&mut self) -> Result<Info> {
         self.call_idempotent(("INFO", "server", "replication", "lock"))
             .map(Info)
+    }
+
+    pub(crate) fn node_table(&mut self) -> Result<NodeTable> {
+        let reply = self.call_idempotent(("CLUSTER", "NODES"))?;
+        NodeTable::from_reply(&reply, &self.node)
     }
 }
 

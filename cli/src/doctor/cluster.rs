@@ -2,8 +2,8 @@
 
 use super::forecast::Replacement;
 use super::member::Member;
+use crate::connect::node_table::Line;
 use crate::deployment::discovery::{Electorate, Link};
-use crate::deployment::node_table::{Line, NodeTable};
 
 /// Returns who would replace the primary if it crashed: the cluster or the operator. The primary is the first of
 /// `members`. Also reports replicas that follow another replica, and sets each replica's `is_barred`.
@@ -34,7 +34,7 @@ fn own_line(member: &mut Member) -> Option<Line> {
     if !member.report.was_examined {
         return None;
     }
-    let table = NodeTable::read(&mut member.server);
+    let table = member.server.node_table();
     let table = table.inspect_err(|failure| {
         member
             .report

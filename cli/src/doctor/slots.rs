@@ -2,7 +2,7 @@
 
 use super::member::Member;
 use crate::connect::in_parallel;
-use crate::deployment::node_table::{NodeTable, OpenSlot};
+use crate::connect::node_table::{NodeTable, OpenSlot};
 use crate::deployment::{Info, wait_for};
 use std::collections::BTreeSet;
 use std::thread;
@@ -137,7 +137,7 @@ fn read_table(member: &mut Member) -> Option<NodeTable> {
     if !member.report.was_examined {
         return None;
     }
-    let table = NodeTable::read(&mut member.server);
+    let table = member.server.node_table();
     let table = table.inspect_err(|failure| member.report.skip("look for open slots", failure));
     table.ok()
 }

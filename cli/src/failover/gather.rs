@@ -5,7 +5,6 @@
 
 use super::shard::{Shard, announce};
 use crate::connect::{Address, in_parallel};
-use crate::deployment::node_table::NodeTable;
 use crate::deployment::{Server, is_same, wait_for};
 use crate::failure::{Failure, Result, report, status};
 use crate::reply::{error, text};
@@ -68,7 +67,7 @@ fn redirect(replica: &mut Server, new: &Address, timeout: Duration) -> Result<()
 /// Whether `replica` follows `new`, going by node id. Replicas and clients may reach a primary at
 /// different addresses.
 fn follows_by_id(replica: &mut Server, new: &Address) -> bool {
-    let primary = NodeTable::read(&mut Server::new(replica.node.at(new)));
-    let tables = primary.ok().zip(NodeTable::read(replica).ok());
+    let primary = Server::new(replica.node.at(new)).node_table();
+    let tables = primary.ok().zip(replica.node_table().ok());
     tables.is_some_and(|(primary, replica)| replica.own.primary == primary.own.id)
 }

@@ -5,8 +5,8 @@
 use super::checks::Checks;
 use super::shard::Shard;
 use crate::connect::Address;
+use crate::connect::node_table::{NodeTable, OpenSlot};
 use crate::deployment::Server;
-use crate::deployment::node_table::{NodeTable, OpenSlot};
 use crate::failure::{Failure, Result};
 use std::thread;
 use std::time::Duration;
@@ -58,10 +58,10 @@ fn unknown_to(replica: &mut Server, primary: &mut Server) -> Result<Vec<(u16, St
 }
 
 fn poll(replica: &mut Server, primary: &mut Server) -> Result<(NodeTable, Vec<OpenSlot>)> {
-    let table = NodeTable::read(primary)?;
+    let table = primary.node_table()?;
     let mut unknown = table.own.open_slots.clone();
     if !unknown.is_empty()
-        && let Ok(known) = NodeTable::read(replica)
+        && let Ok(known) = replica.node_table()
     {
         unknown.retain(|slot| !known.own.open_slots.contains(slot));
     }

@@ -6,7 +6,6 @@
 use super::{Electorate, Group, Known, Link, Supervisor};
 use crate::connect::cluster::Member;
 use crate::connect::{Address, Node, in_parallel};
-use crate::deployment::node_table::NodeTable;
 use crate::deployment::server::{Info, Server};
 use crate::failure::{Failure, Result};
 
@@ -63,7 +62,7 @@ fn identify<'m>(entry: &Node, members: &'m [Member]) -> Result<&'m Member> {
     if let Some(member) = members.iter().find(|one| one.node.to_string() == name) {
         return Ok(member);
     }
-    let table = NodeTable::read(&mut Server::new(entry.clone()))?;
+    let table = Server::new(entry.clone()).node_table()?;
     let member = members.iter().find(|one| one.id == table.own.id);
     member.ok_or_else(|| Failure::failed(format!("CLUSTER SHARDS does not list {entry}")))
 }

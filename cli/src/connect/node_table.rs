@@ -1,10 +1,10 @@
 //! Parses `CLUSTER NODES`, including the node's open (migrating or importing) slots.
 
-use super::server::Server;
-use crate::connect::Address;
+use super::node::{Address, Node};
 use crate::failure::{Failure, Result};
 use crate::reply::bytes;
 use crate::text::escape;
+use redis::Value;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
@@ -87,14 +87,14 @@ impl Line {
 }
 
 impl NodeTable {
-    pub(crate) fn read(server: &mut Server) -> Result<Self> {
-        let reply = server.call_idempotent(("CLUSTER", "NODES"))?;
+    /// Reads the reply of `node` to `CLUSTER NODES`.
+    pub(crate) fn from_reply(reply: &Value, node: &Node) -> Result<Self> {
         // Use announced host names only if we connected by host name. A cluster that redirects its clients to IP
         // addresses may announce names that do not resolve.
-        let address = server.node.address();
+        let address = node.address();
         let uses_names = address.is_some_and(|address| address.host.parse::<IpAddr>().is_err());
-        Self::parse(bytes(&reply).unwrap_or_default(), uses_names).ok_or_else(|| {
-            Failure::failed("CLUSTER NODES has no line for the node itself").context(&server.node)
+        Self::parse(bytes(reply).unwrap_or_default(), uses_names).ok_or_else(|| {
+            Failure::failed("CLUSTER NODES has no line for the node itself").context(node)
         })
     }
 
