@@ -2,6 +2,7 @@
 //! cluster with one node.
 
 use super::node::{Address, Connection, Mode, Node};
+use super::shards;
 use crate::failure::{Failure, Result, status};
 use crate::reply::{items, list_field, number_field, text_field};
 use redis::{Cmd, Value, cmd};
@@ -36,15 +37,15 @@ pub(super) enum SlotQuery {
 
 /// Fails if the node's slot map is empty. If the node replies with an error, the check is skipped.
 pub(super) fn ensure_slots(server: &mut Connection, query: SlotQuery) -> Result<()> {
-    let subcommand = match query {
-        SlotQuery::Slots => "SLOTS",
-        SlotQuery::Shards => "SHARDS",
+    let reply = match query {
+        SlotQuery::Slots => server.send(cmd("CLUSTER").arg("SLOTS"))?,
+        SlotQuery::Shards => shards::read(server)?,
     };
     let has_slots = |entry: &Value| match query {
         SlotQuery::Slots => true,
         SlotQuery::Shards => !list_field(entry, "slots").is_empty(),
     };
-    match server.send(cmd("CLUSTER").arg(subcommand))? {
+    match reply {
         Value::Array(entries) if !entries.iter().any(has_slots) => Err(no_slots(&server.node)),
         _ => Ok(()),
     }
@@ -74,7 +75,8 @@ pub(crate) fn members(server: &mut Connection) -> Result<Vec<Member>> {
     let is_primary = |node: &Value| text_field(node, "role").as_deref() != Some("replica");
     let is_online = |node: &Value| text_field(node, "health").as_deref() == Some("online");
     let mut members = Vec::new();
-    let shards = server.call(cmd("CLUSTER").arg("SHARDS"))?;
+    let shards = shards::read(server)?.extract_error();
+    let shards = shards.map_err(|error| server.node.failure(error))?;
     for (number, shard) in items(&shards).iter().enumerate() {
         let nodes = list_field(shard, "nodes");
         // A failed primary stays in the list after its replica has taken over. So a failed primary counts as storing

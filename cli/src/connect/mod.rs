@@ -7,6 +7,7 @@ mod environment;
 mod node;
 pub(crate) mod node_table;
 mod options;
+mod shards;
 mod target;
 mod tls;
 

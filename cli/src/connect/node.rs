@@ -157,6 +157,7 @@ impl Node {
             is_coordinator: list_field(&hello, "modules")
                 .iter()
                 .any(|module| text_field(module, "name").as_deref() == Some("quorum")),
+            is_table_denied: false,
         })
     }
 
@@ -186,6 +187,8 @@ pub(crate) struct Connection {
     pub(crate) is_replica: bool,
     /// Whether the coordinator module is loaded, even if `quorum.nodes` is empty.
     pub(crate) is_coordinator: bool,
+    /// Whether the ACL has denied `CLUSTER NODES`. Asking again would add a denial to the ACL log at each refresh.
+    pub(super) is_table_denied: bool,
     stream: redis::Connection,
 }
 

@@ -5,6 +5,8 @@ use crate::failure::{Failure, Result};
 use crate::reply::bytes;
 use crate::text::escape;
 use redis::Value;
+use std::collections::HashMap;
+use std::iter;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
@@ -110,9 +112,34 @@ impl NodeTable {
         })
     }
 
+    fn lines(&self) -> impl Iterator<Item = &Line> {
+        iter::once(&self.own).chain(&self.others)
+    }
+
     fn find(&self, matches: impl Fn(&Line) -> bool) -> Option<&Line> {
-        let mut lines = [&self.own].into_iter().chain(&self.others);
-        lines.find(|line| matches(line))
+        self.lines().find(|line| matches(line))
+    }
+
+    /// Whether the chain of some node's primaries never ends.
+    pub(super) fn has_cycle(&self) -> bool {
+        let pairs = self.lines().map(|line| (&line.id, &line.primary));
+        let primaries: HashMap<_, _> = pairs.collect();
+        self.lines().any(|line| {
+            let mut chain = iter::successors(Some(&line.primary), |id| primaries.get(id).copied());
+            chain.nth(primaries.len()).is_some()
+        })
+    }
+
+    pub(super) fn has_peer(&self, id: &str) -> bool {
+        self.others.iter().any(|line| line.id == id)
+    }
+
+    /// The addresses of the other nodes, without those that this node suspects to be down.
+    pub(super) fn healthy_peers(&self) -> impl Iterator<Item = &Address> {
+        let flags = ["fail", "fail?", "handshake", "noaddr"];
+        let is_healthy = move |line: &&Line| !flags.iter().any(|flag| line.has_flag(flag));
+        let peers = self.others.iter().filter(is_healthy);
+        peers.filter_map(|line| line.address.as_ref())
     }
 
     /// Returns the primary of `node`, or `node` itself if the table lists none. Clients can send `CLUSTER SETSLOT` only
@@ -160,6 +187,46 @@ mod tests {
         let table = NodeTable::parse(text.as_bytes(), true).unwrap();
         let slots = table.own.open_slots.iter();
         slots.map(|slot| table.remedy(slot)).collect()
+    }
+
+    /// Builds a table from each node's id, flags and primary. The id is also the node's host.
+    fn table(nodes: &[&str]) -> NodeTable {
+        let line = |node: &&str| {
+            let (id, rest) = node.split_once(' ').unwrap();
+            format!("{id} {id}:1@2 {rest} 0 0 1 connected\n")
+        };
+        let text: String = nodes.iter().map(line).collect();
+        NodeTable::parse(text.as_bytes(), false).unwrap()
+    }
+
+    #[test]
+    fn only_an_endless_chain_of_primaries_is_a_cycle() {
+        for (nodes, has_cycle) in [
+            (&["a myself,master -"][..], false),
+            (&["a myself,slave gone"], false),
+            (&["a myself,slave b", "b slave c", "c master -"], false),
+            (&["a myself,slave a"], true),
+            (&["a myself,slave b", "b slave a"], true),
+            (&["a myself,master -", "b slave c", "c slave b"], true),
+            (&["a myself,slave b", "b slave c", "c slave a"], true),
+        ] {
+            assert_eq!(table(nodes).has_cycle(), has_cycle, "{nodes:?}");
+        }
+    }
+
+    #[test]
+    fn nodes_that_may_be_down_are_no_healthy_peers() {
+        let table = table(&[
+            "a myself,slave b",
+            "b slave a",
+            "c master,fail -",
+            "d master,fail? -",
+            "e handshake -",
+            "f master,noaddr -",
+            "g master -",
+        ]);
+        let hosts: Vec<_> = table.healthy_peers().map(|peer| &peer.host).collect();
+        assert_eq!(hosts, ["b", "g"]);
     }
 
     #[test]

@@ -24,6 +24,7 @@ mod outages;
 #[cfg(target_os = "linux")]
 mod overlap;
 mod page;
+mod replica_cycles;
 #[cfg(target_os = "linux")]
 mod run;
 #[cfg(target_os = "linux")]

@@ -1,0 +1,145 @@
+//! A cluster node that lists two nodes as each other's replica, as after a failover (valkey#1015).
+//! `CLUSTER SHARDS` then never returns on Redis 7.2 to 8.8.
+
+use crate::support::{
+    Expect, Terminal, add_documented_user, login, redis_lock, redis_lock_at, urls,
+};
+use std::fs;
+use testkit::{Flavour, Server, ServerBuilder, cli, free_port, on_every_server, wait_until};
+
+fn node(flavour: Flavour) -> ServerBuilder {
+    Server::build(flavour)
+        .without_follower()
+        .config("cluster-enabled", "yes")
+        .config("cluster-port", &free_port().to_string())
+        .config("cluster-node-timeout", "600000")
+        .config("cluster-announce-ip", "127.0.0.1")
+}
+
+fn id_of(node: &Server) -> String {
+    node.call("CLUSTER MYID").as_text().to_owned()
+}
+
+/// A primary with all slots and a lock.
+fn primary(flavour: Flavour) -> Server {
+    let primary = node(flavour).start();
+    primary.take_all_slots();
+    assert!(primary.call("LOCK.ACQUIRE job:held alice 600000").as_int() > 0);
+    primary
+}
+
+fn bus_port(node: &Server) -> String {
+    let setting = node.call("CONFIG GET cluster-port");
+    setting.items()[1].as_text().to_owned()
+}
+
+fn replica_of(primary: &Server) -> Server {
+    let replica = node(primary.flavour()).start();
+    let meet = format!(
+        "CLUSTER MEET 127.0.0.1 {} {}",
+        replica.port(),
+        bus_port(&replica)
+    );
+    assert_eq!(primary.call(meet), "OK");
+    let id = id_of(primary);
+    wait_until("the handshake", || {
+        replica.call(("CLUSTER", "REPLICATE", id.as_str())) == "OK"
+    });
+    wait_until("the primary lists its replica", || {
+        !primary
+            .call(("CLUSTER", "REPLICAS", id.as_str()))
+            .items()
+            .is_empty()
+    });
+    replica
+}
+
+/// Kills `replica`, and starts it with the table that a demoted primary has after a stale `PONG` from its successor.
+/// In that table, `primary` has the bus port `bus`.
+fn restart_with_cycle(replica: Server, primary: &Server, bus: &str) -> Server {
+    let (id, port) = (id_of(&replica), replica.port());
+    assert_eq!(replica.call("CLUSTER SAVECONFIG"), "OK");
+    let stopped = replica.kill();
+    let file = stopped.dir().join("nodes.conf");
+    let table = fs::read_to_string(&file).unwrap();
+    assert_eq!(table.matches(" master - ").count(), 1, "{table}");
+    let table = table.replace(" master - ", &format!(" slave {id} "));
+    let table = table.replace(&format!("@{}", bus_port(primary)), &format!("@{bus}"));
+    fs::write(file, table).unwrap();
+    node(primary.flavour()).dir_of(stopped).start_on([port])
+}
+
+/// Neither node knows the other's bus port, so no message corrects the replica's table.
+fn replica_with_cycle(primary: &Server) -> Server {
+    restart_with_cycle(replica_of(primary), primary, &free_port().to_string())
+}
+
+fn times_asked_for_shards(server: &Server) -> Option<String> {
+    let calls = server.info("commandstats");
+    calls.get("cmdstat_cluster|shards").cloned()
+}
+
+on_every_server! {
+    fn another_node_is_asked_for_the_shards(flavour) needs(own_config) {
+        let primary = primary(flavour);
+        let replica = replica_with_cycle(&primary);
+        for role in ["viewer", "operator", "maintainer"] {
+            add_documented_user(&primary, role);
+            add_documented_user(&replica, role);
+        }
+        // With several addresses, the command also asks for the shards while it connects.
+        for ports in [vec![replica.port()], vec![replica.port(), free_port()]] {
+            for arguments in ["list", "top --once"] {
+                let text = redis_lock_at(&urls(ports.clone()), arguments).envs(login("viewer")).succeeds();
+                assert!(text.contains("alice"), "{arguments}: {text}");
+            }
+        }
+        for role in ["operator", "maintainer"] {
+            let report = redis_lock(&replica, "doctor --json").envs(login(role)).json(1);
+            let nodes = report["nodes"].to_string();
+            assert!(nodes.contains(&format!("127.0.0.1:{}", primary.port())), "{report}");
+        }
+        assert_eq!(times_asked_for_shards(&replica), None);
+    }
+
+    fn the_command_fails_if_no_other_node_answers(flavour) needs(own_config) {
+        let primary = primary(flavour);
+        let replica = replica_with_cycle(&primary);
+        let fails = || {
+            for arguments in ["list", "doctor"] {
+                redis_lock(&replica, arguments).fails(69, "as each other's replica");
+            }
+        };
+        let port = primary.port();
+        drop(primary);
+        fails();
+        let stranger = node(flavour).start_on([port]);
+        fails();
+        assert_eq!([&replica, &stranger].map(times_asked_for_shards), [None, None]);
+    }
+
+    fn a_viewer_without_the_right_to_the_table_is_denied_once(flavour) needs(own_config) {
+        let primary = primary(flavour);
+        add_documented_user(&primary, "viewer");
+        assert_eq!(primary.call("ACL SETUSER viewer -cluster|nodes"), "OK");
+        let [user, password] = login("viewer").map(|(name, value)| format!("{name}={value}"));
+        let url = cli::url(&primary);
+        let terminal = Terminal::start(&["env", &user, &password, "redis-lock", "top", "--interval", "100", &url]);
+        terminal.wait_for_line(&["alice"]);
+        primary.call("LOCK.ACQUIRE job:later bob 600000");
+        terminal.wait_for_line(&["bob"]);
+        let denials = primary.call("ACL LOG");
+        assert_eq!(denials.items().len(), 1);
+        assert_eq!(denials.items()[0].field("count").as_int(), 1);
+    }
+
+    /// Follows "Just after a failover" in docs/operate/cluster.md.
+    fn a_node_with_a_cycle_recovers_when_it_is_killed_and_started(flavour) needs(own_config) {
+        let primary = primary(flavour);
+        let replica = restart_with_cycle(replica_of(&primary), &primary, &bus_port(&primary));
+        wait_until("the table is right", || replica.call("CLUSTER NODES").as_text().contains(" master "));
+        wait_until("the link", || replica.is_linked());
+        assert_eq!(replica.call("CLUSTER SHARDS").items().len(), 1);
+        assert_eq!(replica.call("DBSIZE"), 1);
+    }
+}
