@@ -132,7 +132,10 @@ class Reader:
             check=False,
         )
         if done.returncode:
-            raise RuntimeError(f"this failed:\n{script}\n{done.stdout}{done.stderr}")
+            output = done.stdout + done.stderr
+            # The gate's summary shows only the first line of an error.
+            last_line = output.rstrip().rpartition("\n")[2]
+            raise RuntimeError(f"this failed: {last_line}\n{script}\n{output}")
         return done.stdout
 
 
