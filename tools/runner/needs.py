@@ -22,6 +22,8 @@ FEATURES = {
     "blocking_events": ("valkey-8.1.1",),
     "coordinated_failover": ("valkey-9.0",),
     "dual_channel": ("valkey-8.0",),
+    # CLUSTER SHARDS never returns while two nodes are listed as each other's replica.
+    "endless_shards": ("redis-7.2",),
     # Valkey loads modules in a way that bypasses LD_PRELOAD.
     "fake_resolver": ("redis-7.0",),
     "filter_client_id": ("redis-7.2", "valkey-7.2"),

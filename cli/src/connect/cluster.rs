@@ -35,11 +35,11 @@ pub(super) enum SlotQuery {
     Shards,
 }
 
-/// Fails if the node's slot map is empty. If the node replies with an error, the check is skipped.
+/// Fails if the node's slot map is empty, or its table has a cycle. If the node replies with an error, the check is skipped.
 pub(super) fn ensure_slots(server: &mut Connection, query: SlotQuery) -> Result<()> {
     let reply = match query {
         SlotQuery::Slots => server.send(cmd("CLUSTER").arg("SLOTS"))?,
-        SlotQuery::Shards => shards::read(server)?,
+        SlotQuery::Shards => shards::read_own(server)?,
     };
     let has_slots = |entry: &Value| match query {
         SlotQuery::Slots => true,
@@ -75,7 +75,7 @@ pub(crate) fn members(server: &mut Connection) -> Result<Vec<Member>> {
     let is_primary = |node: &Value| text_field(node, "role").as_deref() != Some("replica");
     let is_online = |node: &Value| text_field(node, "health").as_deref() == Some("online");
     let mut members = Vec::new();
-    let shards = shards::read(server)?.extract_error();
+    let shards = shards::read_any(server)?.extract_error();
     let shards = shards.map_err(|error| server.node.failure(error))?;
     for (number, shard) in items(&shards).iter().enumerate() {
         let nodes = list_field(shard, "nodes");

@@ -1,6 +1,6 @@
 //! One server, and a connection to it.
 
-use super::diagnosis;
+use super::{diagnosis, shards};
 use crate::failure::{Failure, Result, is_full};
 use crate::reply::{items, list_field, text, text_field};
 use crate::text::escape;
@@ -157,7 +157,7 @@ impl Node {
             is_coordinator: list_field(&hello, "modules")
                 .iter()
                 .any(|module| text_field(module, "name").as_deref() == Some("quorum")),
-            is_table_denied: false,
+            checks_for_cycles: shards::can_freeze(&hello),
         })
     }
 
@@ -187,8 +187,8 @@ pub(crate) struct Connection {
     pub(crate) is_replica: bool,
     /// Whether the coordinator module is loaded, even if `quorum.nodes` is empty.
     pub(crate) is_coordinator: bool,
-    /// Whether the ACL has denied `CLUSTER NODES`. Asking again would add a denial to the ACL log at each refresh.
-    pub(super) is_table_denied: bool,
+    /// Whether to read `CLUSTER NODES` before each `CLUSTER SHARDS`. See [`shards`].
+    pub(super) checks_for_cycles: bool,
     stream: redis::Connection,
 }
 

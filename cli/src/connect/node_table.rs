@@ -120,14 +120,15 @@ impl NodeTable {
         self.lines().find(|line| matches(line))
     }
 
-    /// Whether the chain of some node's primaries never ends.
-    pub(super) fn has_cycle(&self) -> bool {
+    /// Names a node whose chain of primaries leads back to itself.
+    pub(super) fn cycle(&self) -> Option<String> {
         let pairs = self.lines().map(|line| (&line.id, &line.primary));
         let primaries: HashMap<_, _> = pairs.collect();
-        self.lines().any(|line| {
+        let id = self.lines().find_map(|line| {
             let mut chain = iter::successors(Some(&line.primary), |id| primaries.get(id).copied());
-            chain.nth(primaries.len()).is_some()
-        })
+            chain.nth(primaries.len())
+        })?;
+        self.find(|line| line.id == *id).map(Line::name)
     }
 
     pub(super) fn has_peer(&self, id: &str) -> bool {
@@ -210,8 +211,10 @@ mod tests {
             (&["a myself,master -", "b slave c", "c slave b"], true),
             (&["a myself,slave b", "b slave c", "c slave a"], true),
         ] {
-            assert_eq!(table(nodes).has_cycle(), has_cycle, "{nodes:?}");
+            assert_eq!(table(nodes).cycle().is_some(), has_cycle, "{nodes:?}");
         }
+        let below_a_cycle = table(&["a myself,slave b", "b slave b"]);
+        assert_eq!(below_a_cycle.cycle().unwrap(), "b:1");
     }
 
     #[test]

@@ -80,19 +80,16 @@ fn times_asked_for_shards(server: &Server) -> Option<String> {
 }
 
 on_every_server! {
-    fn another_node_is_asked_for_the_shards(flavour) needs(own_config) {
+    fn another_node_is_asked_for_the_shards(flavour) needs(own_config, endless_shards) {
         let primary = primary(flavour);
         let replica = replica_with_cycle(&primary);
         for role in ["viewer", "operator", "maintainer"] {
             add_documented_user(&primary, role);
             add_documented_user(&replica, role);
         }
-        // With several addresses, the command also asks for the shards while it connects.
-        for ports in [vec![replica.port()], vec![replica.port(), free_port()]] {
-            for arguments in ["list", "top --once"] {
-                let text = redis_lock_at(&urls(ports.clone()), arguments).envs(login("viewer")).succeeds();
-                assert!(text.contains("alice"), "{arguments}: {text}");
-            }
+        for arguments in ["list", "top --once"] {
+            let text = redis_lock(&replica, arguments).envs(login("viewer")).succeeds();
+            assert!(text.contains("alice"), "{arguments}: {text}");
         }
         for role in ["operator", "maintainer"] {
             let report = redis_lock(&replica, "doctor --json").envs(login(role)).json(1);
@@ -102,12 +99,31 @@ on_every_server! {
         assert_eq!(times_asked_for_shards(&replica), None);
     }
 
-    fn the_command_fails_if_no_other_node_answers(flavour) needs(own_config) {
+    fn a_node_with_a_cycle_is_skipped_among_the_urls(flavour) needs(own_config, endless_shards) {
+        let primary = primary(flavour);
+        let replica = replica_with_cycle(&primary);
+        // Pause the primary, so that the replica replies first.
+        primary.call("CLIENT PAUSE 300");
+        let text = redis_lock_at(&urls([replica.port(), primary.port()]), "show job:held").succeeds();
+        assert!(text.contains("alice"), "{text}");
+        assert_eq!(times_asked_for_shards(&replica), None);
+    }
+
+    fn only_a_server_that_can_freeze_is_asked_for_its_table(flavour) needs(own_config) {
+        let primary = primary(flavour);
+        let info = primary.info("server");
+        let can_freeze = !info.contains_key("valkey_version") && !info["redis_version"].starts_with("7.0.");
+        assert_eq!(primary.call("CONFIG RESETSTAT"), "OK");
+        redis_lock(&primary, "list").succeeds();
+        assert_eq!(primary.info("commandstats").contains_key("cmdstat_cluster|nodes"), can_freeze);
+    }
+
+    fn the_command_fails_if_no_other_node_answers(flavour) needs(own_config, endless_shards) {
         let primary = primary(flavour);
         let replica = replica_with_cycle(&primary);
         let fails = || {
             for arguments in ["list", "doctor"] {
-                redis_lock(&replica, arguments).fails(69, "as each other's replica");
+                redis_lock(&replica, arguments).fails(69, "as a replica of its own replica");
             }
         };
         let port = primary.port();
@@ -118,7 +134,7 @@ on_every_server! {
         assert_eq!([&replica, &stranger].map(times_asked_for_shards), [None, None]);
     }
 
-    fn a_viewer_without_the_right_to_the_table_is_denied_once(flavour) needs(own_config) {
+    fn a_viewer_without_the_right_to_the_table_is_denied_once(flavour) needs(own_config, endless_shards) {
         let primary = primary(flavour);
         add_documented_user(&primary, "viewer");
         assert_eq!(primary.call("ACL SETUSER viewer -cluster|nodes"), "OK");
@@ -134,7 +150,7 @@ on_every_server! {
     }
 
     /// Follows "Just after a failover" in docs/operate/cluster.md.
-    fn a_node_with_a_cycle_recovers_when_it_is_killed_and_started(flavour) needs(own_config) {
+    fn a_node_with_a_cycle_recovers_when_it_is_killed_and_started(flavour) needs(own_config, endless_shards) {
         let primary = primary(flavour);
         let replica = restart_with_cycle(replica_of(&primary), &primary, &bus_port(&primary));
         wait_until("the table is right", || replica.call("CLUSTER NODES").as_text().contains(" master "));
