@@ -134,6 +134,20 @@ on_every_server! {
         assert_eq!([&replica, &stranger].map(times_asked_for_shards), [None, None]);
     }
 
+    fn another_node_with_a_cycle_is_not_asked(flavour) needs(own_config, endless_shards) {
+        let primary = primary(flavour);
+        let replica = replica_with_cycle(&primary);
+        assert_eq!(primary.call("CLUSTER SAVECONFIG"), "OK");
+        let stopped = primary.kill();
+        let file = stopped.dir().join("nodes.conf");
+        let table = fs::read_to_string(&file).unwrap();
+        fs::write(file, table.replace("myself,master -", &format!("myself,slave {}", id_of(&replica)))).unwrap();
+        let peer = stopped.start();
+        redis_lock(&replica, "list").fails(69, "as a replica of its own replica");
+        assert!(peer.info("commandstats").contains_key("cmdstat_cluster|nodes"));
+        assert_eq!([&replica, &peer].map(times_asked_for_shards), [None, None]);
+    }
+
     fn a_viewer_without_the_right_to_the_table_is_denied_once(flavour) needs(own_config, endless_shards) {
         let primary = primary(flavour);
         add_documented_user(&primary, "viewer");
