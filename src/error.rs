@@ -46,6 +46,8 @@ pub(crate) enum Error {
     RequestOfGeneratedOwner,
     #[error("ERR WATCHDOG needs a connection, so it can't be used in a script")]
     WatchWithoutConnection,
+    #[error("ERR cannot hold this server back: {0}")]
+    CannotHoldBack(String),
     #[error("ERR '{0}' is not a proof from LOCK.QUIET PROOF")]
     MalformedProof(Printable),
     #[error("{code} {0}", code = .0.code())]

@@ -46,6 +46,7 @@ pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
             locks.quiet.report.reason(engine.quiet) as u64,
         ),
         (c"quorum_votes_in_ms", locks.votes_left_ms()),
+        (c"held_back_ms", locks.hold_back.left_ms()),
         (c"request_memory", engine.replays.bytes() as u64),
         (
             c"request_window_ms",

@@ -11,6 +11,7 @@
 //! - `module.rs`: the handlers for loading, the timer and server events.
 //! - `events.rs`: the subscriptions to those events.
 //! - `quiet/`: the pause in granting after a restart or failover.
+//! - `hold_back/`: keeps Sentinel from promoting a stale replica.
 //! - `doctor/`: the checks of `LOCK.DOCTOR`.
 //! - `deprecated/`: aliases for names of earlier releases.
 
@@ -24,6 +25,7 @@ mod error;
 mod events;
 mod eviction;
 mod guardable;
+mod hold_back;
 mod info;
 mod keys;
 mod locks;

@@ -63,6 +63,10 @@ impl<M: Module> FullServer<M> {
 
     /// Updates the tracked scripts and transactions for a command that the filter has seen.
     pub(crate) fn on_command(&mut self, command: Incoming<'_>, guardable: &Guardable) {
+        // The command may come from another of the module's filters.
+        if !self.filter.is_listening() {
+            return;
+        }
         if command.starts_script() {
             self.changes = Some(count_changes());
         }

@@ -46,6 +46,7 @@ impl Module for Locks {
         self.loaded_at = clocks();
         self.settings_changed(ctx);
         self.quiet_after_start(ctx);
+        self.hold_back.begin(ctx);
         if let Some(objection) = missing_commands(ctx) {
             ctx.warn(&format!("redis-lock: {objection}"));
         }
@@ -53,7 +54,7 @@ impl Module for Locks {
     }
 
     fn can_unload(&self) -> bool {
-        !self.quiet.listens_to_cluster
+        !self.quiet.listens_to_cluster && !self.hold_back.is_active()
     }
 
     fn next_wakeup(&mut self, ctx: Context<'_>) -> Wakeup {
@@ -117,10 +118,14 @@ impl Module for Locks {
             }
             Event::BecamePrimary => {
                 self.on_promotion(ctx);
+                self.hold_back.lift(ctx, "it was promoted");
                 // By default a replica ignores `maxmemory`, so eviction may only now have become possible.
                 self.eviction.check(ctx);
             }
-            Event::PrimaryLinkUp => self.on_primary_link_up(ctx),
+            Event::PrimaryLinkUp => {
+                self.on_primary_link_up(ctx);
+                self.hold_back.lift(ctx, "it has synced");
+            }
             Event::ClusterMessage(message) => return self.on_cluster_message(ctx, message),
             Event::ClientGone(id) => {
                 self.engine.watches.client_gone(ClientId(id), SLICE);
@@ -138,7 +143,8 @@ impl Module for Locks {
                 self.neighbours.forget();
                 return false;
             }
-            Event::SettingsChanged => {
+            Event::SettingsChanged(names) => {
+                self.hold_back.on_settings(ctx, &names);
                 self.settings_changed(ctx);
                 self.write_markers(ctx);
             }
@@ -158,6 +164,15 @@ impl Module for Locks {
 
     fn on_command(&mut self, command: Incoming<'_>) {
         self.full.on_command(command, &self.guardable);
+        self.hold_back.on_command(command);
+    }
+
+    fn begin_rewrite(&mut self, ctx: Context<'_>) -> bool {
+        self.hold_back.begin_rewrite(ctx)
+    }
+
+    fn end_rewrite(&mut self, ctx: Context<'_>, outcome: Result<(), String>) {
+        self.hold_back.end_rewrite(ctx, outcome);
     }
 
     fn reply(message: &Message) -> Result<Reply, Error> {
@@ -282,6 +297,7 @@ impl Locks {
             && !ctx.is_replica();
         self.engine.quiet.heartbeat(can_be_replaced, now);
         self.review_quiet(ctx);
+        self.hold_back.on_cron(ctx, now.monotonic.as_millis());
         self.has_idle_subscriptions = self.subscriptions.has_idle(self.needs());
     }
 
@@ -374,7 +390,7 @@ impl Locks {
         Needs {
             changes: self.needs_key_events(),
             clients: !self.engine.watches.is_empty() || self.engine.waits.orphans.are_possible(),
-            sleeps: !self.engine.announcements.is_empty(),
+            sleeps: !self.engine.announcements.is_empty() || self.hold_back.is_active(),
             evictions: self.eviction.is_possible(),
         }
     }

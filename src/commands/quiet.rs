@@ -1,4 +1,4 @@
-//! `LOCK.QUIET END [PROOF proof] | PROOF`
+//! `LOCK.QUIET END [PROOF proof] | PROOF | HOLDBACK <ON | OFF>`
 
 use crate::error::Error;
 use crate::locks::Locks;
@@ -15,10 +15,27 @@ const END: ArgSpec = ArgSpec::block(
     ],
 );
 
+const HOLD_BACK: ArgSpec = ArgSpec::block(
+    c"holding-back",
+    &[
+        ArgSpec::word(c"HOLDBACK", c"holdback").choice(),
+        ArgSpec::one_of(
+            c"state",
+            &[
+                ArgSpec::word(c"ON", c"on").choice(),
+                ArgSpec::word(c"OFF", c"off").choice(),
+            ],
+        )
+        .choice(),
+    ],
+);
+
 /// `LOCK.QUIET END` ends the quiet time, the pause in granting locks after a restart or failover.
 ///
 /// To end it safely after a failover, send `LOCK.QUIET PROOF` to the demoted primary, and pass the reply to the new
 /// primary with `LOCK.QUIET END PROOF`. The new primary uses it to verify that no lock is missing.
+///
+/// The stop hook sends `LOCK.QUIET HOLDBACK`: see [`crate::hold_back`].
 pub(crate) struct Quiet;
 
 impl Command<Locks> for Quiet {
@@ -33,7 +50,11 @@ impl Command<Locks> for Quiet {
         keys: KeySpec::None,
         args: &[ArgSpec::one_of(
             c"action",
-            &[END, ArgSpec::word(c"PROOF", c"get-proof").choice()],
+            &[
+                END,
+                ArgSpec::word(c"PROOF", c"get-proof").choice(),
+                HOLD_BACK,
+            ],
         )
         .choice()],
     };
@@ -43,6 +64,16 @@ impl Command<Locks> for Quiet {
         if subcommand.eq_ignore_ascii_case(b"PROOF") {
             end(&mut args)?;
             return Ok(Reply::Bulk(module.proof(ctx)?.to_string().into_bytes()));
+        }
+        if subcommand.eq_ignore_ascii_case(b"HOLDBACK") {
+            let state = required(&mut args)?.bytes();
+            end(&mut args)?;
+            let is_on = state.eq_ignore_ascii_case(b"ON");
+            if !is_on {
+                expect_word(state, b"OFF")?;
+            }
+            module.hold_back.set_leaving(ctx, is_on)?;
+            return Ok(Reply::OK);
         }
         expect_word(subcommand, b"END")?;
         let Some(option) = args.next() else {

@@ -54,7 +54,7 @@ pub(crate) const SETTINGS: &[Setting<Locks>] = &[
 pub(crate) fn on_event(ctx: Context<'_>, locks: &mut Locks, event: &Event<'_>) {
     let is_loading = match event {
         Event::ModuleLoaded => true,
-        Event::SettingsChanged => false,
+        Event::SettingsChanged(_) => false,
         _ => return,
     };
     if !locks.deprecated.is_used {

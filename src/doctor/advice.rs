@@ -44,6 +44,8 @@ pub(super) struct Settings {
     /// Whether `preload-file` is set, so that the server loads a backup at startup instead of its own files.
     pub(super) preloads_file: bool,
     pub(super) migrates_replicas: bool,
+    /// Whether this is a cluster node with `cluster-replica-validity-factor 0`.
+    pub(super) promotes_stale_replicas: bool,
     pub(super) min_replicas: u64,
     pub(super) idle_timeout_s: u64,
     pub(super) keepalive_s: u64,
@@ -267,6 +269,17 @@ fn notes(facts: &Facts) -> Vec<String> {
              time it takes the server's defaults, or the configuration file's values where they are higher."
         ));
     }
+    if facts
+        .settings
+        .is_some_and(|settings| settings.promotes_stale_replicas)
+    {
+        lines.push(format!(
+            "{NOTE}With cluster-replica-validity-factor 0, the cluster can promote a restarted replica that has not \
+             synced, which loses the writes since its stop. The default of 10 prevents that, but leaves a shard without \
+             a primary until a server with its writes returns. {}",
+            facts.remedy(&["cluster-replica-validity-factor 10"])
+        ));
+    }
     if facts.evicted > 0 {
         lines.push(format!(
             "{NOTE}Locks were evicted since the module was loaded: {}.",
@@ -304,6 +317,7 @@ mod tests {
                 syncs_during_rewrite: true,
                 preloads_file: false,
                 migrates_replicas: false,
+                promotes_stale_replicas: false,
                 min_replicas: 1,
                 idle_timeout_s: 0,
                 keepalive_s: 300,

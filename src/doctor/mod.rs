@@ -45,6 +45,7 @@ pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
     lines.extend(neighbours::unprotected_guards(ctx));
     lines.extend(advice::advice(&facts));
     lines.extend(locks.quiet_advice());
+    lines.extend(locks.hold_back.advice().map(|line| format!("{NOTE}{line}")));
     lines.extend(locks.deprecated.missing_coordinator(ctx));
 
     let startup = Startup::read(ctx);
@@ -130,6 +131,8 @@ fn server_settings(ctx: Context<'_>) -> Option<Settings> {
         preloads_file: !ctx.setting("preload-file").is_empty(),
         migrates_replicas: ctx.is_in_cluster()
             && ctx.try_setting("cluster-allow-replica-migration")? == "yes",
+        promotes_stale_replicas: ctx.is_in_cluster()
+            && number("cluster-replica-validity-factor") == Some(0),
         min_replicas: number("min-replicas-to-write")?,
         idle_timeout_s: number("timeout")?,
         keepalive_s: number("tcp-keepalive")?,

@@ -81,6 +81,13 @@ impl Startup {
         last.values.first().map(String::as_str)
     }
 
+    /// Like [`Self::value`], but reads only the file that `CONFIG REWRITE` changes.
+    pub(crate) fn rewritten_value(&self, name: &str) -> Option<&str> {
+        let is_it = |line: &&Directive| line.name == name && line.origin == Origin::MainFile;
+        let last = self.directives.iter().rfind(is_it)?;
+        last.values.first().map(String::as_str)
+    }
+
     fn add(&mut self, mut words: Vec<String>, origin: Origin) {
         if words.is_empty() {
             return;

@@ -59,7 +59,7 @@ impl Module for Clients {
     fn on_event(&mut self, ctx: Context<'_>, event: Event<'_>) -> bool {
         match event {
             Event::BeforeSleep => self.flush(),
-            Event::SettingsChanged => {
+            Event::SettingsChanged(_) => {
                 self.note_max_clients(ctx);
                 self.apply_settings(ctx);
                 false

@@ -58,6 +58,20 @@ impl Context<'_> {
         let answer = call(self, c"CONFIG", c"", &[b"GET", name.as_bytes()]);
         String::from_utf8(answer.items().get(1)?.text().to_vec()).ok()
     }
+
+    /// Changes a setting of the server. The calling module gets no event for that.
+    pub fn set_setting(self, name: &str, value: &str) -> Result<(), String> {
+        config(self, &[b"SET", name.as_bytes(), value.as_bytes()])
+    }
+}
+
+/// Sends a subcommand of `CONFIG` that replies `OK`, and returns the text of any error.
+pub(crate) fn config(ctx: Context<'_>, words: &[&[u8]]) -> Result<(), String> {
+    match call(ctx, c"CONFIG", c"E", words) {
+        Value::Text(_) => Ok(()),
+        Value::Error(text, _) => Err(String::from_utf8_lossy(&text).into_owned()),
+        _ => Err("CONFIG gave no reply".to_owned()),
+    }
 }
 
 /// Calls a server command. No [`Key`](crate::Key) may be open. The command must cause no keyspace event, not even by

@@ -4,6 +4,7 @@
 //! its timer.
 
 use super::api::{OK, api, is_valkey};
+use super::call::config;
 use super::context::Context;
 use super::key::{KeyView, while_open};
 use super::main_thread::MainThread;
@@ -233,7 +234,15 @@ unsafe fn read<'e>(id: u64, step: u64, data: *mut c_void) -> Option<Event<'e>> {
         {
             Event::PrimaryLinkUp
         }
-        raw::REDISMODULE_EVENT_CONFIG => Event::SettingsChanged,
+        raw::REDISMODULE_EVENT_CONFIG => {
+            // SAFETY: the caller guarantees that `data` is this event's payload. It has `num_changes` names, which are
+            // NUL-terminated and stay valid until the callback returns.
+            unsafe {
+                let change = data.cast::<raw::RedisModuleConfigChangeV1>().as_ref()?;
+                let name = |index| CStr::from_ptr(*change.config_names.add(index));
+                Event::SettingsChanged((0..change.num_changes as usize).map(name).collect())
+            }
+        }
         raw::REDISMODULE_EVENT_REPLICA_CHANGE => Event::ReplicasChanged,
         raw::REDISMODULE_EVENT_KEY => {
             let change = match step {
@@ -269,7 +278,8 @@ unsafe extern "C" fn on_event<M: Module>(
             _ => None,
         };
         let is_cron = matches!(event, Event::Cron);
-        let handled = with_state::<M, _>(|shared| {
+        let is_before_sleep = matches!(event, Event::BeforeSleep);
+        let wants_rewrite = with_state::<M, _>(|shared| {
             let is_about_key = matches!(event, Event::Key(..));
             let dispatch = || shared.module.on_event(ctx, event);
             let may_be_due = if is_about_key {
@@ -282,8 +292,13 @@ unsafe extern "C" fn on_event<M: Module>(
             } else if may_be_due {
                 shared.set_timer(ctx);
             }
+            is_before_sleep && shared.module.begin_rewrite(ctx)
         });
-        if let (None, Some(key)) = (handled, expired) {
+        if wants_rewrite == Some(true) {
+            let outcome = config(ctx, &[b"REWRITE"]);
+            with_state::<M, _>(|shared| shared.module.end_rewrite(ctx, outcome));
+        }
+        if let (None, Some(key)) = (wants_rewrite, expired) {
             let key = (ctx.db(), key.bytes().into());
             EXPIRED.0.borrow_mut().push(key);
         }

@@ -54,6 +54,10 @@ impl Filter {
         }
     }
 
+    pub fn is_listening(&self) -> bool {
+        self.0.is_some()
+    }
+
     /// Unregisters the filter. Must not be called from inside a filter.
     pub fn stop(&mut self, ctx: Context<'_>) {
         if let Some(filter) = self.0.take() {

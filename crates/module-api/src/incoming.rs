@@ -48,7 +48,7 @@ impl<'f> Incoming<'f> {
     }
 
     /// Whether the argument at `index` equals `expected`, ignoring case.
-    pub(crate) fn has(self, index: i32, expected: &[u8]) -> bool {
+    pub fn has(self, index: i32, expected: &[u8]) -> bool {
         self.word(index)
             .is_some_and(|word| word.eq_ignore_ascii_case(expected))
     }

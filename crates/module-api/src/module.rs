@@ -75,6 +75,16 @@ pub trait Module: Default + Stated {
     /// script, a running transaction, or another method of this module.
     fn on_command(&mut self, _command: Incoming<'_>) {}
 
+    /// Called after [`Event::BeforeSleep`]. If it returns true, this crate sends `CONFIG REWRITE`, and then calls
+    /// [`end_rewrite`](Self::end_rewrite). The module cannot send that command itself: the server would read the module's
+    /// settings while its state is borrowed, and save wrong values.
+    fn begin_rewrite(&mut self, _ctx: Context<'_>) -> bool {
+        false
+    }
+
+    /// Receives the outcome of the `CONFIG REWRITE` that [`begin_rewrite`](Self::begin_rewrite) asked for.
+    fn end_rewrite(&mut self, _ctx: Context<'_>, _outcome: Result<(), String>) {}
+
     /// Called when a descriptor registered with [`EventLoop::watch`](crate::EventLoop::watch) is ready.
     fn on_ready(&mut self, _fd: RawFd) {}
 
@@ -220,7 +230,8 @@ pub enum Event<'e> {
     ReplicasChanged,
     BecameReplica,
     BecamePrimary,
-    SettingsChanged,
+    /// `CONFIG SET` has set these settings, even if to the values that they had.
+    SettingsChanged(Vec<&'e CStr>),
     SlotsMoved,
     DatabasesSwapped,
 }

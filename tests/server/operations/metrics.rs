@@ -11,7 +11,7 @@ use testkit::{
 };
 
 /// The fields of `INFO lock`, without `version`, deprecated names and the buckets of histograms.
-const FIELDS: [&str; 42] = [
+const FIELDS: [&str; 43] = [
     "contended_keys",
     "deadlocks",
     "evicted_locks",
@@ -19,6 +19,7 @@ const FIELDS: [&str; 42] = [
     "grants",
     "guarded",
     "handovers",
+    "held_back_ms",
     "hold_ms_sum",
     "kept_places",
     "lost",
@@ -781,7 +782,7 @@ on_every_server! {
         let unseen: Vec<&str> = FIELDS.into_iter().filter(|field| !is_seen(field)).collect();
         // No step above changes these fields. They need conditions such as an eviction or a failover, which other tests
         // set up.
-        assert_eq!(unseen, ["evicted_locks", "quiet_ms", "quiet_reason", "quorum_votes_in_ms", "request_window_ms"]);
+        assert_eq!(unseen, ["evicted_locks", "held_back_ms", "quiet_ms", "quiet_reason", "quorum_votes_in_ms", "request_window_ms"]);
     }
 
     fn the_section_is_shown_wherever_modules_are(flavour) {

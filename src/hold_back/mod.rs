@@ -1,0 +1,279 @@
+//! Keeps Sentinel from promoting a restarted replica that has missed writes.
+//!
+//! The stop hook sends `LOCK.QUIET HOLDBACK ON` if its server leaves while writes go on, and the server [notes](note)
+//! that in a file. After the restart it is *held back*: it shows `replica-priority 0` until its link to the primary is
+//! up, it is promoted, the operator sets a priority, or [`LIMIT_MS`] has passed.
+//!
+//! Sentinel sends `CONFIG REWRITE` to every replica that it reconfigures, which would save that 0 for good. So a command
+//! filter records the real priority before any such rewrite, and the module corrects the configuration file before the
+//! server next sleeps. A 0 in a file that nobody has rewritten is the operator's, and stays.
+
+mod note;
+
+use crate::clock::monotonic_clock;
+use crate::doctor::startup::Startup;
+use crate::error::Error;
+use crate::locks::Locks;
+use crate::quiet::is_linked;
+use lock::time::MonotonicMillis;
+use module_api::{Context, Filter, Incoming};
+use note::{Note, NoteFile};
+use std::ffi::CStr;
+use std::io;
+
+const PRIORITY: &str = "replica-priority";
+/// How long after its start a server is held back at most. Without a limit, Sentinel would promote nobody if the primary
+/// never returns and all replicas have restarted.
+const LIMIT_MS: u64 = 600_000;
+/// How long `HOLDBACK ON` lasts if the server goes on running, as when somebody has run the hook by hand.
+const STOP_WITHIN_MS: u64 = 60_000;
+
+#[derive(Default)]
+pub(crate) struct HoldBack {
+    file: NoteFile,
+    /// Until when a stop leaves this server stale.
+    leaving_until: Option<MonotonicMillis>,
+    /// When the hold ends at the latest. `None` if the server is not held back.
+    held_until: Option<MonotonicMillis>,
+    /// The operator's `replica-priority`.
+    priority: u32,
+    saved_zero: SavedZero,
+    /// Whether a client has sent `CONFIG REWRITE` during the hold. In a transaction, it runs only at a later `EXEC`.
+    has_seen_rewrite: bool,
+    filter: Filter,
+}
+
+/// Whether the configuration file has the module's 0 in place of the operator's priority.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum SavedZero {
+    #[default]
+    No,
+    Unchecked,
+    /// Correcting the file has failed. The note keeps the priority for the next start.
+    Stuck,
+}
+
+impl HoldBack {
+    /// Acts on the note of the previous run, if there is one. Called when the module is loaded.
+    pub(crate) fn begin(&mut self, ctx: Context<'_>) {
+        self.file = NoteFile::of(ctx);
+        let outcome = match self.file.read() {
+            Ok(None) => return,
+            Ok(Some(note)) => self.follow(ctx, note),
+            Err(error) => Err(format!(
+                "cannot read {}: {error}",
+                self.file.path().display()
+            )),
+        };
+        if let Err(cause) = outcome {
+            self.held_until = None;
+            ctx.warn(&format!(
+                "redis-lock: Sentinel can promote this server before it has synced: {cause}"
+            ));
+        }
+        self.store(ctx);
+    }
+
+    fn follow(&mut self, ctx: Context<'_>, note: Note) -> Result<(), String> {
+        let configured = ctx.setting(PRIORITY).parse().ok();
+        self.priority = configured.filter(|one| *one > 0).unwrap_or(note.priority);
+        if note.priority > 0 {
+            self.saved_zero = SavedZero::Unchecked;
+        }
+        if configured != Some(self.priority) {
+            set_priority(ctx, self.priority)?;
+        }
+        if !note.is_stale || self.priority == 0 || !ctx.is_replica() || is_linked(ctx) {
+            return Ok(());
+        }
+        self.held_until = Some(after(LIMIT_MS));
+        // Hold nothing back unless the note can be written, since it may have to keep the priority.
+        self.try_store().map_err(|error| self.write_error(&error))?;
+        set_priority(ctx, 0)?;
+        self.filter.listen::<Locks>(ctx);
+        ctx.warn(&format!("redis-lock: {}", self.explanation()));
+        Ok(())
+    }
+
+    /// Handles `LOCK.QUIET HOLDBACK ON | OFF`. Neither changes a hold that has begun.
+    pub(crate) fn set_leaving(&mut self, ctx: Context<'_>, is_on: bool) -> Result<(), Error> {
+        if ctx.is_in_cluster() {
+            return Err(Error::CannotHoldBack(
+                "a cluster has its own check of stale replicas".to_owned(),
+            ));
+        }
+        self.leaving_until = is_on.then(|| after(STOP_WITHIN_MS));
+        self.try_store().map_err(|error| {
+            self.leaving_until = None;
+            let cause = self.write_error(&error);
+            ctx.warn(&format!("redis-lock: {cause}"));
+            Error::CannotHoldBack(cause)
+        })
+    }
+
+    pub(crate) fn on_cron(&mut self, ctx: Context<'_>, now: MonotonicMillis) {
+        if self.leaving_until.take_if(|end| now >= *end).is_some() {
+            self.store(ctx);
+        }
+        if self.held_until.is_some_and(|end| now >= end) {
+            self.lift(ctx, "ten minutes have passed, although it has not synced");
+        }
+    }
+
+    /// Restores the priority. This must happen in the event that ends the hold: Sentinel reads `INFO` every second while
+    /// a replica's link is down, but would remember a 0 beside a working link for ten seconds.
+    pub(crate) fn lift(&mut self, ctx: Context<'_>, reason: &str) {
+        if self.held_until.is_some() {
+            self.apply(ctx, self.priority);
+            self.end(ctx, reason);
+        }
+    }
+
+    /// Lets a `CONFIG SET` of the priority win, also if its value is 0.
+    pub(crate) fn on_settings(&mut self, ctx: Context<'_>, names: &[&CStr]) {
+        let is_priority =
+            |name: &&CStr| matches!(name.to_bytes(), b"replica-priority" | b"slave-priority");
+        let is_active = self.held_until.is_some() || self.saved_zero != SavedZero::No;
+        if is_active && names.iter().any(is_priority) {
+            self.priority = ctx.setting(PRIORITY).parse().unwrap_or(self.priority);
+            if self.held_until.is_some() {
+                self.end(ctx, "its priority was set");
+            }
+            self.store(ctx);
+        }
+    }
+
+    fn end(&mut self, ctx: Context<'_>, reason: &str) {
+        self.held_until = None;
+        self.filter.stop(ctx);
+        // Check once more, since `CLIENT PAUSE` can delay a rewrite beyond the check that followed the filter.
+        if self.has_seen_rewrite {
+            self.saved_zero = SavedZero::Unchecked;
+        }
+        self.store(ctx);
+        ctx.log(&format!(
+            "redis-lock: this server is no longer held back, and has {PRIORITY} {}: {reason}",
+            self.priority
+        ));
+    }
+
+    /// Records the priority before a command that may save the 0.
+    pub(crate) fn on_command(&mut self, command: Incoming<'_>) {
+        let is_rewrite = command.is(b"CONFIG") && command.has(1, b"REWRITE");
+        if self.held_until.is_some() && (is_rewrite || self.has_seen_rewrite && command.is(b"EXEC"))
+        {
+            self.has_seen_rewrite = true;
+            self.saved_zero = SavedZero::Unchecked;
+            // A filter cannot log. After an error, the check of the file stores the note again, and logs.
+            let _ = self.try_store();
+        }
+    }
+
+    /// Checks the configuration file if it may have the module's 0. If it has, sets the real priority and returns true.
+    /// The caller must then send `CONFIG REWRITE` and call [`Self::end_rewrite`], before any client is served.
+    pub(crate) fn begin_rewrite(&mut self, ctx: Context<'_>) -> bool {
+        if self.saved_zero != SavedZero::Unchecked {
+            return false;
+        }
+        if self.priority > 0 && Startup::read(ctx).rewritten_value(PRIORITY) == Some("0") {
+            self.apply(ctx, self.priority);
+            return true;
+        }
+        self.saved_zero = SavedZero::No;
+        self.store(ctx);
+        false
+    }
+
+    pub(crate) fn end_rewrite(&mut self, ctx: Context<'_>, outcome: Result<(), String>) {
+        if self.held_until.is_some() {
+            self.apply(ctx, 0);
+        }
+        let priority = self.priority;
+        self.saved_zero = match outcome {
+            Ok(()) => {
+                ctx.log(&format!(
+                    "redis-lock: a rewrite had saved the temporary {PRIORITY} 0, so the configuration file was \
+                     rewritten with {priority}"
+                ));
+                SavedZero::No
+            }
+            Err(error) => {
+                ctx.warn(&format!("redis-lock: {} {error}", self.wrong_file()));
+                SavedZero::Stuck
+            }
+        };
+        self.store(ctx);
+    }
+
+    /// Whether the priority, in memory or in the configuration file, is still to be restored.
+    pub(crate) fn is_active(&self) -> bool {
+        self.held_until.is_some() || self.saved_zero == SavedZero::Unchecked
+    }
+
+    /// The milliseconds until the hold ends at the latest. It is 0 only if the server is not held back.
+    pub(crate) fn left_ms(&self) -> u64 {
+        let left = |end: MonotonicMillis| end.0.saturating_sub(after(0).0).max(1);
+        self.held_until.map_or(0, left)
+    }
+
+    /// The notes of `LOCK.DOCTOR`, without their prefix.
+    pub(crate) fn advice(&self) -> impl Iterator<Item = String> {
+        let hold = self.held_until.map(|_| self.explanation());
+        let file = (self.saved_zero == SavedZero::Stuck).then(|| self.wrong_file());
+        hold.into_iter().chain(file)
+    }
+
+    fn explanation(&self) -> String {
+        format!(
+            "This replica is held back, since it was stopped while writes went on. It shows {PRIORITY} 0, so that \
+             Sentinel does not promote it, until it has synced or for another {} s. If no server with newer data will \
+             return, send CONFIG SET {PRIORITY} {}.",
+            self.left_ms().div_ceil(1_000),
+            self.priority
+        )
+    }
+
+    fn wrong_file(&self) -> String {
+        format!(
+            "The configuration file has the temporary {PRIORITY} 0 of a held-back replica, and could not be rewritten. \
+             Change that line to {PRIORITY} {}.",
+            self.priority
+        )
+    }
+
+    fn apply(&self, ctx: Context<'_>, priority: u32) {
+        if let Err(cause) = set_priority(ctx, priority) {
+            let own = self.priority;
+            ctx.warn(&format!("redis-lock: {cause}. The real priority is {own}"));
+        }
+    }
+
+    fn try_store(&mut self) -> io::Result<()> {
+        self.file.store(Note {
+            is_stale: self.leaving_until.or(self.held_until).is_some(),
+            priority: match self.saved_zero {
+                SavedZero::No => 0,
+                SavedZero::Unchecked | SavedZero::Stuck => self.priority,
+            },
+        })
+    }
+
+    fn store(&mut self, ctx: Context<'_>) {
+        if let Err(error) = self.try_store() {
+            ctx.warn(&format!("redis-lock: {}", self.write_error(&error)));
+        }
+    }
+
+    fn write_error(&self, error: &io::Error) -> String {
+        format!("cannot update {}: {error}", self.file.path().display())
+    }
+}
+
+fn after(ms: u64) -> MonotonicMillis {
+    MonotonicMillis(monotonic_clock().as_millis().0.saturating_add(ms))
+}
+
+fn set_priority(ctx: Context<'_>, priority: u32) -> Result<(), String> {
+    ctx.set_setting(PRIORITY, &priority.to_string())
+        .map_err(|error| format!("cannot set {PRIORITY} {priority}: {error}"))
+}
