@@ -108,6 +108,21 @@ impl Info {
         !self.field("lock_quiet_reason").is_empty()
     }
 
+    /// Whether the module supports `LOCK.QUIET HOLDBACK`.
+    pub(crate) fn can_be_held_back(&self) -> bool {
+        !self.field("lock_held_back_ms").is_empty()
+    }
+
+    /// Whether the module has set `replica-priority` to 0 until this replica has synced.
+    pub(crate) fn is_held_back(&self) -> bool {
+        !matches!(self.field("lock_held_back_ms"), "" | "0")
+    }
+
+    /// Whether the operator has forbidden this replica's promotion, by setting its `replica-priority` to 0.
+    pub(crate) fn is_barred(&self) -> bool {
+        self.field("slave_priority") == "0" && !self.is_held_back()
+    }
+
     pub(crate) fn offset(&self) -> u64 {
         self.field("master_repl_offset").parse().unwrap_or_default()
     }

@@ -7,7 +7,7 @@ use super::shard::{MAX_LAG, USUAL_LAG_S, needed_down_after_ms};
 use crate::deployment::discovery::{Link, Watch};
 use crate::deployment::sentinel_rights::{self, PROMOTION};
 use crate::deployment::sentinels::View;
-use crate::deployment::{REWRITE_BREAKS_START, is_same};
+use crate::deployment::{Info, REWRITE_BREAKS_START, is_same};
 use crate::failure::Failure;
 
 /// Warns, in the primary's report, that the Sentinels could not be queried.
@@ -66,7 +66,7 @@ pub(super) fn judge(members: &mut Vec<Member>, watch: Watch) -> (Replacement, Ve
     // notice, and can pick that same replica in every failover attempt.
     let mut can_promote = Some(can_promote);
     for replica in members.iter_mut().skip(1) {
-        replica.is_barred = replica.field("slave_priority") == "0";
+        replica.is_barred = replica.info.as_ref().is_some_and(Info::is_barred);
         if replica.report.was_examined && !replica.is_barred && replica.link != Link::Indirect {
             can_promote = match (can_promote, accepts_promotion(replica, &service)) {
                 (Some(false), _) | (_, Some(false)) => Some(false),

@@ -33,10 +33,9 @@ impl Replica {
         Err(Failure::failed(format!("{} {problem}", self.address)))
     }
 
-    /// Whether this replica may be chosen for promotion when the user names none. Operators forbid that by setting its
-    /// `replica-priority` to 0.
+    /// Whether this replica may be chosen for promotion when the user names none.
     pub(super) fn is_candidate(&self) -> bool {
-        self.info.field("slave_priority") != "0"
+        !self.info.is_barred()
     }
 }
 

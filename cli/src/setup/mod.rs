@@ -7,6 +7,7 @@
 mod additions;
 mod differences;
 mod edit;
+mod held_back;
 mod hook;
 mod instance;
 mod login;

@@ -3,6 +3,7 @@
 use super::additions::HEADING;
 use super::differences::undeclared_modules;
 use super::edit::Edit;
+use super::held_back;
 use super::instance::Running;
 use super::plan::Plan;
 use super::replication::check_main_file;
@@ -67,6 +68,15 @@ pub(super) fn loads_module(line: &Directive, name: &str, running: Option<&Runnin
 pub(super) fn delete_lines(config: &Config, running: Option<&Running>, plan: &mut Plan) {
     let mut files: BTreeMap<usize, Changes> = BTreeMap::new();
     for line in config.directives() {
+        if let Some((priority, (index, span))) =
+            held_back::real_priority(config, line).zip(line.line.clone())
+        {
+            let changes = files.entry(index).or_default();
+            changes.replace(span, format!("replica-priority {priority}\n").into_bytes());
+            changes.descriptions.push(format!(
+                "replica-priority 0, which the module had set in place of {priority}"
+            ));
+        }
         let is_module = MODULES.iter().any(|name| loads_module(line, name, running));
         let is_setting = line
             .name

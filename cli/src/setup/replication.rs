@@ -148,7 +148,7 @@ fn check_order(running: &Running, plan: &mut Plan) {
 /// Checks that this replica, once promoted, would keep as much as its primary does.
 fn check_persistence(running: &Running, plan: &mut Plan) {
     // Sentinel never promotes a replica with the priority 0, and neither does `redis-lock failover` by itself.
-    let may_be_promoted = running.info.field("slave_priority") != "0";
+    let may_be_promoted = !running.info.is_barred();
     let primary = running
         .known_peers()
         .find(|(peer, info, _)| peer.is_primary && !info.has_module());
@@ -194,8 +194,7 @@ fn check_failover(config: &Config, running: &Running, plan: &mut Plan) {
         _ => &["FAILOVER", "REPLICAOF"],
     };
     let mut replicas = running.known_peers().peekable();
-    let are_barred = replicas.peek().is_some()
-        && replicas.all(|(_, info, _)| info.field("slave_priority") == "0");
+    let are_barred = replicas.peek().is_some() && replicas.all(|(_, info, _)| info.is_barred());
     let hidden = needed.iter().find(|name| config.hides(name));
     let cause = hidden.map(|name| format!("rename-command hides {name}"));
     let cause =

@@ -2,6 +2,8 @@
 //!
 //! The hook cannot prevent the shutdown. If it fails or gives up, the server stops as it would without the hook.
 
+mod election;
+mod hold_back;
 mod marks;
 mod observer;
 mod pause;
@@ -17,9 +19,11 @@ use crate::connect::{Mode, Node, Target};
 use crate::deployment::Server;
 use crate::failure::{Failure, Result, report, status};
 use crate::reply::text_field;
+use election::Turn;
+use hold_back::HoldBack;
 use observer::{Observer, REPLY_TIMEOUT, id};
 use pause::Pause;
-use rules::{Layout, Obstacle, Progress, Report, Role, Step, next_step};
+use rules::{Layout, Obstacle, Progress, Report, Role, Step, TIME_FOR_CHECKS, next_step};
 use std::fmt::Display;
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -42,6 +46,7 @@ struct Hook {
     node: Node,
     run_id: String,
     observer: Observer,
+    hold_back: HoldBack,
     /// The failover options, with `timeout` set to the limit for one step.
     options: Options,
     /// The last moment at which a failover may begin.
@@ -122,6 +127,7 @@ fn prepare(target: &Target, options: &Options) -> Result<()> {
     };
     let mut hook = Hook {
         observer,
+        hold_back: HoldBack::new(node.clone(), &info),
         node,
         run_id: id(&info).to_owned(),
         options: Options {
@@ -210,11 +216,18 @@ impl Hook {
             let step = next_step(&shard, &progress);
             has_caught_up &= shard.is_stopping_whole() && !matches!(step, Step::Wait(_));
             self.keep_paused(&shard, has_caught_up || shard.must_pause(&progress))?;
-            if matches!(step, Step::Stop | Step::GiveUp(_)) && !has_caught_up {
+            let is_leaving = matches!(step, Step::Stop | Step::GiveUp(_));
+            let mut was_delayed = false;
+            if is_leaving && !has_caught_up {
                 has_caught_up = self.catch_up_if_needed(&shard);
-                if has_caught_up && now.elapsed() > TURN_MARGIN {
-                    continue;
-                }
+                was_delayed = has_caught_up;
+            }
+            if !matches!(shard.role, Role::Silent) {
+                let is_wanted = shard.must_hold_back(self.pause.is_some());
+                was_delayed |= self.hold_back.set(is_wanted);
+            }
+            if is_leaving && was_delayed && now.elapsed() > TURN_MARGIN {
+                continue;
             }
             match step {
                 Step::Stop if self.has_failed_steps => {
@@ -244,7 +257,12 @@ impl Hook {
                     checked = Some(self.check());
                 }
                 Step::HandOver => {
-                    if let Some(checked) = checked.take() {
+                    let is_cluster = matches!(shard.layout, Layout::Cluster);
+                    let turn = is_cluster.then(Turn::take);
+                    // An election that may collide is better than none, so stop waiting before the time is up.
+                    let must_wait =
+                        matches!(turn, Some(None)) && progress.time_to_begin > TIME_FOR_CHECKS;
+                    if let Some(checked) = checked.take_if(|_| !must_wait) {
                         self.hand_over(checked?)?;
                     }
                 }

@@ -15,8 +15,17 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 const NO_FAILOVER: &str = "cluster-replica-no-failover";
+const VALIDITY: &str = "cluster-replica-validity-factor";
 const ON_TERM: &str = "shutdown-on-sigterm";
 pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What one server replied to a poll.
+struct Poll {
+    info: Info,
+    mark: Mark,
+    is_volatile: bool,
+    can_be_promoted_stale: bool,
+}
 
 pub(super) struct Observer {
     target: Target,
@@ -24,9 +33,12 @@ pub(super) struct Observer {
     needed: usize,
     known: usize,
     supervisor: Supervisor,
-    servers: Poller<(Info, Mark, bool)>,
+    servers: Poller<Poll>,
     /// See [`Report::has_volatile_server`]. It stays true after that server has left.
     has_volatile_server: bool,
+    is_volatile: bool,
+    /// See [`Report::promotes_stale_replicas`]. It stays true after the server that showed it has left.
+    promotes_stale_replicas: bool,
     sentinels: Poller<View>,
     infos: BTreeMap<String, Info>,
     /// The mark of each `run_id` in `infos`.
@@ -40,13 +52,17 @@ impl Observer {
     pub(super) fn new(target: &Target, own: Node, run_id: &str, needed: usize) -> Result<Self> {
         let group = discover(target)?;
         let marks = marks::Reader::new(run_id);
+        let is_cluster = matches!(group.supervisor, Supervisor::Cluster(_));
         let mut servers = Poller::new(move |server| {
             marks::name_poll(server);
             let request = ("INFO", "server", "replication", "persistence", "lock");
             let info = Info(server.call_idempotent(request)?);
-            let mark = marks.read(server, id(&info))?;
-            let is_volatile = is_volatile(server, &info)?;
-            Ok((info, mark, is_volatile))
+            Ok(Poll {
+                mark: marks.read(server, id(&info))?,
+                is_volatile: is_volatile(server, &info)?,
+                can_be_promoted_stale: !is_cluster || !checks_validity(server)?,
+                info,
+            })
         });
         servers.add(own.clone());
         for known in &group.servers {
@@ -75,6 +91,8 @@ impl Observer {
             supervisor: group.supervisor,
             servers,
             has_volatile_server: false,
+            is_volatile: false,
+            promotes_stale_replicas: false,
             sentinels,
             infos: BTreeMap::new(),
             marks: BTreeMap::new(),
@@ -89,10 +107,14 @@ impl Observer {
             self.servers.send();
             self.sentinels.send();
             let replies = self.servers.receive(deadline);
-            self.has_volatile_server |= replies.values().any(|(_, _, is_volatile)| *is_volatile);
+            for (name, poll) in &replies {
+                self.has_volatile_server |= poll.is_volatile;
+                self.is_volatile |= poll.is_volatile && *name == self.own.to_string();
+                self.promotes_stale_replicas |= poll.can_be_promoted_stale;
+            }
             (self.marks, self.infos) = replies
                 .into_iter()
-                .map(|(name, (info, mark, _))| ((id(&info).to_owned(), mark), (name, info)))
+                .map(|(name, Poll { info, mark, .. })| ((id(&info).to_owned(), mark), (name, info)))
                 .unzip();
             self.remember_replicas();
             self.views = self.sentinels.receive(deadline);
@@ -241,6 +263,8 @@ impl Observer {
             replicas: replicas.into_iter().map(replica).collect(),
             silent: silent.into_values().collect(),
             has_volatile_server: self.has_volatile_server,
+            is_volatile: self.is_volatile,
+            promotes_stale_replicas: self.promotes_stale_replicas,
             layout: match self.supervisor {
                 Supervisor::Nobody => Layout::Plain,
                 Supervisor::Cluster(_) => Layout::Cluster,
@@ -257,7 +281,7 @@ impl Observer {
             is_linked: info.is_linked()
                 && upstream.is_none_or(Info::is_primary)
                 && primary.is_none_or(|primary| history(primary) == history(info)),
-            is_candidate: info.field("slave_priority") != "0",
+            is_candidate: !info.is_barred(),
             // Redis ignores TERM while it writes its first append-only file. INFO does not distinguish that from a
             // later rewrite, so treat any running, scheduled or failed rewrite as an unfinished first file.
             has_unfinished_file: info.field("aof_enabled") == "1"
@@ -298,13 +322,20 @@ fn discover(target: &Target) -> Result<Group> {
 
 /// Whether `server` would restart empty, and could then be the primary. False if it hides its settings.
 fn is_volatile(server: &mut Server, info: &Info) -> Result<bool> {
-    if info.field("aof_enabled") == "1" || info.field("slave_priority") == "0" {
+    if info.field("aof_enabled") == "1" || info.is_barred() {
         return Ok(false);
     }
     let settings = server.send(("CONFIG", "GET", "save", ON_TERM))?;
     let on_term = text_field(&settings, ON_TERM).unwrap_or_default();
     let has_no_save_points = text_field(&settings, "save").is_some_and(|points| points.is_empty());
     Ok(has_no_save_points && !on_term.split(' ').any(|word| word == "save"))
+}
+
+/// Whether this cluster node stands for election only if its link to the primary was up recently, and so not after a
+/// restart. False if it hides its settings.
+fn checks_validity(server: &mut Server) -> Result<bool> {
+    let settings = server.send(("CONFIG", "GET", VALIDITY))?;
+    Ok(text_field(&settings, VALIDITY).is_some_and(|factor| factor != "0"))
 }
 
 pub(super) fn id(info: &Info) -> &str {

@@ -19,7 +19,7 @@ use together::GATHERING;
 
 const REPLICA_TURN_MS: Range<u64> = 0..250;
 const PRIMARY_TURN_MS: Range<u64> = 450..700;
-const TIME_FOR_CHECKS: Duration = Duration::from_secs(3);
+pub(super) const TIME_FOR_CHECKS: Duration = Duration::from_secs(3);
 
 /// The state of the shard, as seen in one poll of its servers and Sentinels.
 pub(super) struct Report {
@@ -37,6 +37,11 @@ pub(super) struct Report {
     pub(super) silent: Vec<Replica>,
     /// Whether the primary, or a replica that can be promoted, has no persistence.
     pub(super) has_volatile_server: bool,
+    /// Whether the server that is stopping is such a server.
+    pub(super) is_volatile: bool,
+    /// Whether a restarted replica could be promoted before it has synced. Sentinel does that. A cluster does so only
+    /// with `cluster-replica-validity-factor 0`.
+    pub(super) promotes_stale_replicas: bool,
     pub(super) layout: Layout,
 }
 

@@ -43,6 +43,8 @@ impl Case {
                 replicas: vec![REPLICA; replicas],
                 silent: Vec::new(),
                 has_volatile_server: false,
+                is_volatile: false,
+                promotes_stale_replicas: true,
                 layout: Layout::Sentinels(vec![sentinel; 3]),
             },
             progress: Progress {
@@ -312,6 +314,11 @@ fn a_replica_of_a_stopping_shard_leaves_only_if_it_is_the_first() {
             case.lose_replica();
             case.report.has_volatile_server = true;
         }, Wait(TooFewReplicas)),
+        ("the other has left a cluster that promotes no stale replica", |case| {
+            case.lose_replica();
+            case.report.layout = Layout::Cluster;
+            case.report.promotes_stale_replicas = false;
+        }, Wait(TooFewReplicas)),
         ("the other has an old hook", |case| case.report.replicas[0].mark = Mark::OldHook, Wait(WholeShardPrimary)),
         ("the primary has an old hook", |case| {
             case.lose_replica();
@@ -322,6 +329,32 @@ fn a_replica_of_a_stopping_shard_leaves_only_if_it_is_the_first() {
             case.lose_replica();
         }, Wait(WholeShardPrimary)),
     ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn a_replica_is_held_back_if_writes_go_on_without_it() {
+    type Row = (&'static str, fn(&mut Case), bool, bool);
+    let rows: [Row; 10] = [
+        ("a spare replica", |_| {}, false, true),
+        ("the other is away, but may return first", Case::lose_replica, false, true),
+        ("writes are paused", |_| {}, true, false),
+        ("they are paused, but it has no link", |case| case.own().is_linked = false, true, true),
+        ("the primary is gone", |case| case.report.primary = None, false, false),
+        ("the only replica", |case| *case = Case::of_replica(1, 0), false, false),
+        ("a primary", |case| *case = Case::of_primary(2), false, false),
+        ("a cluster", |case| case.report.layout = Layout::Cluster, false, false),
+        ("another server has no persistence", |case| case.report.has_volatile_server = true, false, false),
+        ("it has none itself", |case| {
+            case.report.has_volatile_server = true;
+            case.report.is_volatile = true;
+        }, false, true),
+    ];
+    for (name, change, is_pausing, expected) in rows {
+        let mut case = Case::of_replica(2, 0);
+        change(&mut case);
+        assert_eq!(case.report.must_hold_back(is_pausing), expected, "{name}");
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! Sentinel promotes whichever replica is back first. So a stopping shard must accept no write that a server which has
 //! already left lacks, unless a server that stays has it.
 
-use super::{Obstacle, Progress, Replica, Report, Role};
+use super::{Layout, Obstacle, Progress, Replica, Report, Role};
 use std::time::Duration;
 
 /// How long a replica waits, after the latest hook of the shard has begun, before it leaves. Hosts that are told to
@@ -65,11 +65,13 @@ impl Report {
     ///
     /// A shard with a server that has no persistence never counts as stopping, so its servers wait for each other and
     /// take turns. If they all stopped, that server could return first, and the others would copy its empty dataset.
+    /// The servers of a cluster take turns too, if it promotes no stale replica.
     pub(in super::super) fn is_stopping_whole(&self) -> bool {
         let preserves = |one: &Replica| one.is_candidate && self.stays(*one);
         let would_preserve = |one: &Replica| one.is_candidate && one.mark == Mark::Staying;
         self.primary.as_ref().is_some_and(|primary| {
             primary.mark != Mark::Staying
+                && self.promotes_stale_replicas
                 && !self.has_volatile_server
                 && primary.connected >= self.needed
                 && !self.replicas.iter().any(preserves)
@@ -91,6 +93,20 @@ impl Report {
         // has never seen, if the shard has a spare one without it.
         let expected = progress.most_replicas.max(self.known.min(self.needed + 1));
         self.is_stopping_whole() && present < expected
+    }
+
+    /// Whether this server, if it stopped now, must not be promoted after its restart until it has synced.
+    /// `is_pausing` says whether this hook keeps writes paused.
+    pub(in super::super) fn must_hold_back(&self, is_pausing: bool) -> bool {
+        let Role::Replica { state, .. } = self.role else {
+            return false;
+        };
+        // Without a spare replica, the shard accepts no write while this one is away.
+        let writes_go_on =
+            self.primary.is_some() && self.known > self.needed && !(is_pausing && state.is_linked);
+        // Stale data is better than the empty dataset of a restarted server without persistence.
+        let may_have_only_copy = self.has_volatile_server && !self.is_volatile;
+        matches!(self.layout, Layout::Sentinels(_)) && writes_go_on && !may_have_only_copy
     }
 
     /// How long this server may keep writes paused, whatever it waits for. It then leaves, since resuming writes could
