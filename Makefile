@@ -345,6 +345,7 @@ COMMIT_0.1.3 := 7cd4e72
 COMMIT_0.1.4 := 608234c
 COMMIT_0.1.5 := 77c9c2d
 COMMIT_0.1.6 := f6ac935
+COMMIT_0.1.7 := 9ebf95a
 commit = $(or $(COMMIT_$(1)),$(1))
 
 # The module of a release, a tag or a commit. tar -m makes the sources newer than what cargo has built from another one.
@@ -424,12 +425,17 @@ sample-runbooks: servers build-tests build-last-release $(TARGET)/runbooks/redis
 sample-stop-hook: servers build-tests
 	$(STOP_HOOK) --sample --on $(ON)
 
-.PHONY: test-stop-hook
+.PHONY: test-stop-hook test-stop-matrix
 STOP_HOOK = PYTHONPATH=tools python3 tests/runbooks/stop_hook.py "$(abspath $(TARGET))/debug/redis-lock"
-test-stop-hook: export REDIS_LOCK_MODULE ?= $(DEBUG_MODULE)
-test-stop-hook: servers $(RELEASES)/0.1.6-command ## Compare stops with and without the stop hook
-	$(BUILD_TESTS)
+test-stop-hook test-stop-matrix: export REDIS_LOCK_MODULE ?= $(DEBUG_MODULE)
+test-stop-hook: test-stop-matrix $(RELEASES)/0.1.6-command ## Compare stops with and without the stop hook
 	$(STOP_HOOK) --old "$(abspath $(RELEASES))/0.1.6-command" --on $(ON)
+
+# ONLY="01/0/ never" runs some cells, and ALL=1 runs each on every layout and server.
+test-stop-matrix: servers build-tests $(RELEASES)/0.1.7/$(LIBRARY) $(RELEASES)/0.1.7-command ## Stop every subset of a shard's hosts, with and without the hook
+	cp $(RELEASES)/0.1.7-command $(RELEASES)/0.1.7/redis-lock
+	PYTHONPATH=tools python3 tests/runbooks/stop_matrix.py "$(abspath $(TARGET))/debug/redis-lock" "$(abspath $(RELEASES))/0.1.7" \
+	  $(if $(ALL),--all) $(if $(ONLY),-k $(ONLY))
 
 # The redis-lock command of a release.
 $(RELEASES)/%-command:

@@ -5,11 +5,11 @@ import json
 import re
 
 from host_shell import HostShell
-from support import deployed, has_data, is_plain, is_primary, redis_lock, store_data
+from support import DATA, deployed, has_data, is_plain, is_primary, redis_lock, store_data
 
 from testkit import ReplyError, wait_until
 from testkit.access import documented_rules
-from testkit.deployments import Monitored, Quorum, Replicated, Single
+from testkit.deployments import Monitored, Quorum, Replicated, Sharded, Single
 
 KEY = "{k}order"
 LEASE_MS = 60000
@@ -240,3 +240,33 @@ def differences(options, flavour):
         assert status == 0, output
         assert f"{replica}: WARNING: Cannot examine" in output, output
         assert "cannot be ruled out" in output, output
+
+
+def lax_cluster(options, flavour):
+    """The doctor warns of a cluster that would promote a stale replica."""
+    with deployed(Sharded, flavour, lines=("cluster-replica-validity-factor 0",)) as cluster:
+        report = examine(options, cluster, cluster.servers[0])
+        for node in report["nodes"]:
+            assert "validity-factor 0" in " ".join(node["warnings"]), node
+            assert "validity-factor" not in " ".join(node["problems"]), node
+            (command,) = re.findall(r"Send (CONFIG SET \S*validity.*?)\.", str(node["warnings"]))
+            (server,) = (one for one in cluster.processes if str(one) == node["node"])
+            server.call(*command.split())
+        assert "validity-factor" not in str(examine(options, cluster, cluster.servers[0]))
+
+
+def cluster_without_its_primary(_options, flavour):
+    """A cluster promotes no restarted replica by itself. The page's command overrides that."""
+    with deployed(Sharded, flavour, timeout_s=5) as cluster:
+        primary, replica, other = cluster.servers
+        store_data(primary)
+        wait_until("the replica has the data", lambda: replica.call("DBSIZE") == len(DATA))
+        for server in (replica, other):
+            server.shut_down()
+        primary.crash()
+        replica.start_again()
+        wait_until("the replica stands back", lambda: "longer than allowed" in replica.log())
+        assert not is_primary(replica)
+        replica.call("CLUSTER", "FAILOVER", "FORCE")
+        wait_until("it serves", lambda: b"state:ok" in replica.call("CLUSTER", "INFO"))
+        assert has_data(replica)

@@ -1,8 +1,10 @@
 """Events for stop_hook.py in which several hosts of a shard stop at once."""
 
 import contextlib
+import re
 import time
 from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime
 
 from stops import WRITES
 from support import is_primary
@@ -14,16 +16,14 @@ from testkit.deployments import Monitored, Sharded
 BOOT_S = 6
 
 
-def stop_hosts(shard, systemd, sentinels=(), stagger_s=0):
-    """Stops every server, and then its host's Sentinel. Returns the servers in that order."""
+def stop_hosts(shard, systemd, stagger_s=0):
+    """Stops every server, and returns them in the order in which they stopped."""
     stopped = []
 
     def stop(number, server):
         time.sleep(number * stagger_s)
         systemd.stop(server)
         stopped.append(server)
-        if sentinels:
-            sentinels[number].crash()
 
     with ThreadPoolExecutor(len(shard.servers)) as threads:
         list(threads.map(stop, range(len(shard.servers)), shard.servers))
@@ -59,7 +59,7 @@ def stored_writes(shard, server):
 
 
 def slow_restarts_at_once(shard, systemd):
-    """Without persistence, the data survives only if the servers take turns."""
+    """Only servers that take turns avoid a quiet time, and keep data that none of them saves."""
 
     def restart(server):
         systemd.stop(server)
@@ -147,19 +147,6 @@ def reboot_during_the_promotion(shard, systemd):
     await_announcement(shard, first)
 
 
-def reboot_with_the_sentinels(shard, systemd):
-    """The primary's host is back last, and the Sentinels prefer the replica that stopped first."""
-    primary = shard.servers[0]
-    stopped = stop_hosts(shard, systemd, shard.sentinels)
-    first, second = (server for server in stopped if server is not primary)
-    first.add_line("replica-priority 1")
-    for process in (first, second, *shard.sentinels[1:]):
-        process.start_again()
-    await_announcement(shard, first)
-    primary.start_again()
-    shard.sentinels[0].start_again()
-
-
 def reboot_with_old_hooks(numbers, shard, systemd):
     systemd.with_old_hook = [shard.servers[number] for number in numbers]
     reboot_and_the_first_is_promoted(shard, systemd)
@@ -183,23 +170,37 @@ def reboot_without_the_right_to_pause(shard, systemd):
     assert systemd.has_logged("cannot pause the writes") == bool(systemd.hooked)
 
 
-def reboot_of(servers, systemd):
-    def reboot_one(server):
-        systemd.stop(server)
-        time.sleep(BOOT_S)
-        server.start_again()
+def two_primaries_on_one_host(shard, systemd):
+    """Simultaneous elections spoil each other only by chance, so this compares their times."""
+    if not systemd.hooked:
+        return
+    neighbour = shard.processes[-2]
+    name = neighbour.call("CLUSTER", "MYID")
+    replicas = [shard.start_node() for _ in range(2)]
+    # The application asks the last process, which has to know the cluster.
+    shard.processes.append(shard.processes.pop(-3))
+    for replica in replicas:
+        for node in shard.processes:
+            if node is not replica:
+                replica.call("CLUSTER", "MEET", "127.0.0.1", node.port)
+        wait_until("the node is known", lambda it=replica: name in it.call("CLUSTER", "NODES"))
+        replica.call("CLUSTER", "REPLICATE", name.decode())
+    wait_until(
+        "the nodes agree",
+        lambda: all(node.call("CLUSTER", "NODES").count(name) == 3 for node in shard.processes),
+    )
+    wait_until("the replicas are online", lambda: len(neighbour.call("ROLE")[2]) == 2)
+    neighbour.call("CONFIG", "SET", "min-replicas-to-write", 1)
+    neighbour.call("LOCK.QUIET", "END")
 
-    with ThreadPoolExecutor(len(servers)) as threads:
-        list(threads.map(reboot_one, servers))
-    assert not systemd.has_logged("the whole shard is stopping")
-
-
-def one_replica_stays(shard, systemd):
-    reboot_of(shard.servers[:-1], systemd)
-
-
-def the_primary_stays(shard, systemd):
-    reboot_of(shard.servers[1:], systemd)
+    primaries = [shard.servers[0], neighbour]
+    with ThreadPoolExecutor(2) as threads:
+        list(threads.map(systemd.run_hook, primaries))
+    assert not any(map(is_primary, primaries))
+    logs = "".join(node.log() for node in shard.processes)
+    starts = re.findall(r"^\S+ (.*?) . Starting a failover election", logs, re.M)
+    first, second = sorted(datetime.strptime(f"{one}Z", "%d %b %Y %H:%M:%S.%f%z") for one in starts)
+    assert (second - first).total_seconds() > 0.25
 
 
 def hooks_die_during_their_pause(shard, systemd):

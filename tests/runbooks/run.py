@@ -15,6 +15,7 @@ import advice
 import data_safety
 import discovery
 import first_installation
+import hold_back
 import loading
 import refusals
 import resharding
@@ -105,6 +106,21 @@ def cases():
         (script_guards.repairs_out_of_order, oldest),
         (script_guards.repair_without_configuration_file, oldest),
         (script_guards.file_switched_off_by_hand, valkey),
+        (hold_back.sentinel_promotes_no_stale_replica, redis),
+        (hold_back.sentinel_promotes_no_stale_replica, valkey),
+        *(
+            (test, server)
+            for test in (
+                hold_back.sync_or_promotion_ends_the_hold,
+                hold_back.other_restarts_hold_nothing_back,
+                hold_back.the_operators_priority_stays,
+                hold_back.a_rewrite_does_not_save_the_zero,
+                hold_back.a_kill_does_not_keep_the_zero,
+            )
+            for server in (oldest, redis, valkey)
+        ),
+        (advice.lax_cluster, redis),
+        (advice.cluster_without_its_primary, redis),
         (loading.load_while_running, oldest),
         (loading.load_while_running, valkey),
         (loading.remove, oldest),
@@ -116,7 +132,7 @@ def cases():
 def guards_data(case):
     """Whether the case follows steps that could cost an operator's data."""
     test = case[0]
-    modules = (data_safety, first_installation, loading, script_guards, set_up)
+    modules = (data_safety, first_installation, hold_back, loading, script_guards, set_up)
     # missing_write needs an older release than the last, which the gate does not build.
     if test is script_guards.missing_write:
         return False

@@ -9,101 +9,29 @@ from functools import partial
 from pathlib import Path
 
 import reboots
+from stop_layouts import (
+    Cluster,
+    ClusterOfFive,
+    ClusterWithoutPersistence,
+    ClusterWithSnapshots,
+    LaxCluster,
+    LaxClusterWithSnapshots,
+    Plain,
+    Sentinel,
+    SentinelOfFive,
+    SentinelOfTwo,
+    SentinelSavingAtStop,
+    SentinelWithoutPersistence,
+    SentinelWithProxy,
+    SentinelWithSnapshots,
+    StockCluster,
+)
 from stops import LONG_PAUSE_S, Application, Systemd
 from support import deployed, is_primary, redis_lock
 from workers import run_cases
 
-from testkit import Proxy, flavours, wait_until
-from testkit.deployments import Monitored, Replicated, Sharded
+from testkit import flavours, wait_until
 from testkit.repeats import Raised
-
-
-class Plain(Replicated):
-    """Has the guide's settings, the documented users, and the default delay of a resync."""
-
-    is_secured = True
-    sync_delay_s = 5
-    persistence = "appendonly yes"
-
-    def _start_protected(self, *lines, needs_replicas=False):
-        needed = (self.replicas + 1) // 2 * needs_replicas
-        lines += (self.persistence, f"repl-diskless-sync-delay {self.sync_delay_s}")
-        return super()._start_protected(*lines, f"min-replicas-to-write {needed}")
-
-
-class Cluster(Plain, Sharded):
-    pass
-
-
-class Sentinel(Plain, Monitored):
-    """Only the first Sentinel has the servers' IP address."""
-
-    def _set_up(self):
-        Replicated._set_up(self)
-        lines = (
-            f"sentinel monitor main 127.0.0.1 {self.primary().port} 2",
-            f"sentinel down-after-milliseconds main {self.timeout_s * 1000}",
-            f"sentinel failover-timeout main {self.timeout_s * 4000}",
-            *self._sentinel_security(),
-        )
-        self.sentinels = [self._start(*lines, modules=[])]
-        for host in ("127.0.0.2", "127.0.0.3"):
-            there = (f"bind 127.0.0.1 {host}", f"sentinel announce-ip {host}")
-            self.sentinels.append(self._start(*lines, *there, modules=[]))
-        whole = f"slaves={self.replicas},sentinels=3"
-        wait_until(
-            "the Sentinels know everybody",
-            lambda: all(whole in one.info("sentinel")["master0"] for one in self.sentinels),
-            interval=0.2,
-        )
-
-
-class SentinelWithProxy(Sentinel):
-    """The preferred successor is reached through a proxy."""
-
-    def _start_servers(self):
-        super()._start_servers()
-        replica = self.servers[1]
-        self.proxy = Proxy(replica)
-        replica.crash()
-        replica.add_line(f"replica-announce-port {self.proxy.port}\nreplica-priority 1")
-        replica.start_again()
-
-
-class SentinelOfTwo(Sentinel):
-    replicas = 1
-
-
-class SentinelOfFive(Sentinel):
-    replicas = 4
-
-
-class SentinelWithSnapshots(Sentinel):
-    persistence = "save 3600 1"
-
-
-class ClusterWithSnapshots(Cluster):
-    persistence = "save 3600 1"
-
-
-class SentinelSavingAtStop(Sentinel):
-    persistence = 'save ""\nshutdown-on-sigterm save'
-
-
-class SentinelWithoutPersistence(Sentinel):
-    persistence = 'save ""'
-
-
-class ClusterWithoutPersistence(Cluster):
-    persistence = 'save ""'
-
-
-class StockCluster(Cluster):
-    lines = ("cluster-node-timeout 15000",)
-
-
-class ClusterOfFive(Cluster):
-    replicas = 4
 
 
 def primary_restarts(shard, systemd):
@@ -346,8 +274,8 @@ CHEAP = [
     (replicas_first_beside_an_exporter, Sentinel),
     (replicas_first_with_old_hooks_on_the_replicas, Sentinel),
     (replicas_first_with_old_hooks_on_the_primary, Sentinel),
-    *((reboots.one_replica_stays, layout) for layout in (Sentinel, Cluster)),
-    (reboots.the_primary_stays, Sentinel),
+    (reboots.two_primaries_on_one_host, StockCluster),
+    (reboots.slow_restarts_at_once, ClusterWithSnapshots),
     (reboots.slow_restarts_at_once, SentinelWithoutPersistence),
     (reboots.slow_restarts_at_once, ClusterWithoutPersistence),
     (reboots.slow_restarts_with_one_volatile_replica, Sentinel),
@@ -357,8 +285,8 @@ CHEAP = [
 # With the hook, these cost a quiet time, but no write.
 WHOLE_SHARD = [
     *((reboots.reboot, layout) for layout in (Sentinel, SentinelWithSnapshots, SentinelOfFive)),
-    *((reboots.reboot, layout) for layout in (Cluster, ClusterWithSnapshots)),
-    *((reboots.reboot_a_second_apart, layout) for layout in (Sentinel, Cluster)),
+    *((reboots.reboot, layout) for layout in (LaxCluster, LaxClusterWithSnapshots)),
+    *((reboots.reboot_a_second_apart, layout) for layout in (Sentinel, LaxCluster)),
     (reboots.reboot, SentinelSavingAtStop),
     (reboots.reboot_with_a_volatile_spare, Sentinel),
     (reboots.reboot_without_client_list, Sentinel),
@@ -366,11 +294,7 @@ WHOLE_SHARD = [
 # The same, but the outage takes about a lease or more, so the lock may expire.
 LONG_OUTAGE = [
     (reboots.reboot, SentinelOfTwo),
-    *(
-        (reboots.reboot_and_the_first_is_promoted, layout)
-        for layout in (Sentinel, SentinelWithSnapshots, Cluster)
-    ),
-    *((reboots.reboot_with_the_sentinels, layout) for layout in (Sentinel, SentinelWithSnapshots)),
+    *((reboots.reboot_and_the_first_is_promoted, layout) for layout in (Sentinel, LaxCluster)),
     (reboots.reboot_during_the_promotion, SentinelWithSnapshots),
     (reboots.reboot_with_old_hooks_on_the_primary, Sentinel),
 ]
@@ -397,7 +321,7 @@ COSTLY = [
 SAMPLE = [
     (replicas_first, Sentinel, "redis"),
     (reboots.reboot, Sentinel, "redis"),
-    (reboots.reboot, ClusterWithSnapshots, "valkey"),
+    (reboots.reboot, LaxClusterWithSnapshots, "valkey"),
 ]
 QUICK = [
     (same_primary_twice, StockCluster, "redis"),
@@ -408,6 +332,8 @@ QUICK = [
     (barred_replicas, Cluster, "valkey"),
     (reboots.slow_restarts_at_once, SentinelWithoutPersistence, "redis"),
     (reboots.reboot_with_a_volatile_spare, Sentinel, "valkey"),
+    (reboots.slow_restarts_at_once, ClusterWithSnapshots, "redis"),
+    (reboots.two_primaries_on_one_host, StockCluster, "redis"),
 ]
 
 

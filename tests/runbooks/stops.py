@@ -46,7 +46,11 @@ class Application:
     def __init__(self, shard):
         self.shard = shard
         self.token = self.send("LOCK.ACQUIRE", HELD, "alice", LEASE_MS)
-        self.grants, self.writes = [time.monotonic()], set()
+        self.grants, self.last_token = [time.monotonic()], self.token
+        # The port of the server that acknowledged each write.
+        self.writes = {}
+        # When each server that stopped as the primary came back, by its port.
+        self.returned = {}
         self.safe_until = 0
         self.is_over = threading.Event()
         self.worker = ThreadPoolExecutor(1).submit(self.work)
@@ -54,7 +58,8 @@ class Application:
 
     def primary_port(self):
         if isinstance(self.shard, Monitored):
-            sentinel = self.shard.sentinels[-1]
+            running = [one for one in self.shard.sentinels if one.process.poll() is None]
+            sentinel = (running or self.shard.sentinels)[-1]
             return int(sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main")[1])
         if isinstance(self.shard, Sharded):
             return max(self.shard.processes[-1].call("CLUSTER", "SLOTS"))[2][1]
@@ -69,25 +74,40 @@ class Application:
             with contextlib.suppress(OSError, ReplyError):
                 if self.send("LOCK.RENEW", HELD, "alice", LEASE_MS) > 0:
                     self.safe_until = now + LEASE_MS / 1000
-                self.send("SADD", WRITES, now)
-                self.writes.add(str(now).encode())
-                if self.send("LOCK.ACQUIRE", f"{{k}}{now}", "carol", 100):
+                port = self.primary_port()
+                call(port, PASSWORD, "SADD", WRITES, now)
+                self.writes[str(now).encode()] = port
+                if token := self.send("LOCK.ACQUIRE", f"{{k}}{now}", "carol", 100):
+                    assert token > self.last_token, "a token has fallen"
+                    self.last_token = token
                     self.grants.append(time.monotonic())
                 if self.send("LOCK.ACQUIRE", HELD, "bob", 100):
                     assert time.monotonic() > self.safe_until, "two holders"
 
-    def cost(self, last_counted_write):
-        """Waits until writes work again. The rest of a quiet time counts as a pause."""
-        wanted = len(self.writes) + 20
-        wait_until("writes work", lambda: len(self.writes) >= wanted or self.worker.done())
+    def finish(self):
         self.is_over.set()
         self.worker.result()
+
+    def cost(self, last_counted_write=math.inf):
+        """Waits until writes work again. The rest of a quiet time counts as a pause.
+
+        An old primary that returns during its replacement accepts writes and then loses them, with
+        or without the hook. Those do not count for the servers in `returned`.
+        """
+        wanted = len(self.writes) + 20
+        wait_until("writes work", lambda: len(self.writes) >= wanted or self.worker.done())
+        self.finish()
         port = int(self.send("CONFIG", "GET", "port")[1])
         (primary,) = (server for server in self.shard.servers if server.port == port)
         quiet_s = int(primary.info("lock")["lock_quiet_ms"]) / 1000
         ends = [*self.grants[1:], time.monotonic() + quiet_s]
         pause_s = max(end - start for start, end in zip(self.grants, ends, strict=True))
-        counted = {write for write in self.writes if float(write) <= last_counted_write}
+        ends_of_counting = {one: at for one, at in self.returned.items() if one != port}
+        counted = {
+            write
+            for write, server in self.writes.items()
+            if float(write) <= ends_of_counting.get(server, last_counted_write)
+        }
         return Cost(
             pause_s,
             lost_lock=primary.lock(HELD)["token"] != self.token,
