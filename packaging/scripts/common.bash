@@ -96,11 +96,23 @@ at() {
   return "$status"
 }
 
+refuse() { fail "$*. Nothing was changed"; }
+
 # Reports a wrong address or login at once, and not at the end of a wait.
 need_replies() {
   local address
   for address; do
-    at "$address" INFO server >/dev/null || fail "$address does not answer INFO. Nothing was changed"
+    at "$address" INFO server >/dev/null || refuse "$address does not answer INFO"
+  done
+}
+
+# Finds a server that is named twice, by two of its addresses.
+need_distinct() {
+  local address id ids=' '
+  for address; do
+    id=$(field "$address" run_id)
+    [[ ! $id || $ids != *" $id "* ]] || refuse "$address is the same server as an earlier address"
+    ids+="$id "
   done
 }
 
@@ -133,6 +145,13 @@ field() {
   reply=$("${ask[@]}" 2>/dev/null || "${ask[@]}") || return
   tr -d '\r' <<<"$reply" | sed -n "s/^$2://p"
 }
+
+# run_id_if_reachable ADDRESS: for an address that a server has reported, and that may lead nowhere
+# from this host. Prints nothing in that case.
+run_id_if_reachable() (
+  [ "${limit[0]}" = env ] || limit=(timeout --foreground 3)
+  field "$1" run_id 2>/dev/null || true
+)
 
 is() { [[ $3 && $(field "$1" "$2") == "$3" ]]; }
 

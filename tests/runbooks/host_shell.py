@@ -42,7 +42,9 @@ class HostShell:
             client += f" --user {self.user}"
         functions = f"""{SUDO}
 redis-cli() {{ command {client} "$@"; }}
-systemctl() {{ echo "{SERVICE} $1"; read -r; }}
+systemctl() {{
+  if [ "$1" = show ]; then echo {self.server.process.pid}; else echo "{SERVICE} $1"; read -r; fi
+}}
 export -f systemctl
 """
         with subprocess.Popen(

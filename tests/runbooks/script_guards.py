@@ -1,13 +1,15 @@
 """What the scripts in packaging/scripts refuse, and where they give up."""
 
+import re
 import subprocess
 
 from host_shell import HostShell
 from support import deployed, has_data, store_data
 from upgrade import PATIENT, WITHOUT_PROOFS
 
-from testkit import MODULE, runbook, temporary
-from testkit.deployments import DURABLE, Installed, Replicated
+from testkit import MODULE, runbook, temporary, wait_until
+from testkit.cluster import node_id
+from testkit.deployments import DURABLE, Installed, Quorum, Replicated, Sharded
 
 
 def command_lines(*_):
@@ -47,6 +49,104 @@ def unfit_shard(options, flavour):
         # The reader's command succeeds, but restarts nothing.
         fails(whole, f"gave up after 2 seconds of waiting until {first} has restarted")
         assert (restarted, deployment.primary()) == ([first], primary)
+
+
+def assert_refused(options, deployment, cause, *words):
+    """Any restart would call `false`, and fail with another message."""
+    text = " ".join(map(str, [runbook.SCRIPTS / words[0], "--timeout 5", *words[1:]]))
+    output = runbook.run(deployment, text, options.program, 1)
+    assert re.search(f"{cause}.*Nothing was changed", output), output
+
+
+def wrong_nodes_of_a_cluster(options, flavour):
+    def refused(cause, *words):
+        assert_refused(options, cluster, cause, "change-cluster", *words)
+
+    def change(*words):
+        text = " ".join(map(str, [runbook.SCRIPTS / "change-cluster", *words]))
+        runbook.run(cluster, text, options.program)
+
+    def layout():
+        """Each node's own line, without its times."""
+        tables = (node.call("CLUSTER", "NODES").decode() for node in cluster.processes)
+        lines = (re.search(".*myself.*", table)[0].split() for table in tables)
+        return [words[:4] + words[8:] for words in lines]
+
+    with deployed(Sharded, flavour, replicas=1) as cluster:
+        primary, foreign, first, second = cluster.processes
+        empty, replica, outsider = (cluster.start_node() for _ in range(3))
+        before = layout()
+        refused("is in a cluster already", "add-shard", primary, empty, foreign)
+        refused("is in a cluster already", "add-shard", empty, primary)
+        refused("same server", "add-shard", primary, empty, f"localhost:{empty.port}")
+        assert layout() == before
+
+        change("add-shard", primary, empty, replica)
+        first.call("CLUSTER", "SETSLOT", 0, "MIGRATING", node_id(second))
+        before = layout()
+        refused("a primary that you did not name", "remove-shard", first, empty, replica, foreign)
+        refused("a primary that you did not name", "remove-shard", first, foreign)
+        refused(f"also name {replica}", "remove-shard", first, empty)
+        refused("not in the cluster", "remove-shard", first, empty, replica, outsider)
+        refused("not a primary", "reshard", primary, foreign, 1)
+        refused("not in the cluster", "reshard", primary, outsider, 1)
+        refused("not the owner", "finish-move", primary, second, 0)
+        refused("already the owner", "finish-move", second, first, 0)
+        refused("not on its way", "finish-move", first, primary, 0)
+        refused("not on its way", "finish-move", primary, second, 5)
+        assert layout() == before
+
+        first.call("CLUSTER", "SETSLOT", 0, "STABLE")
+        # The order of a shard's nodes does not matter, since a failover may have changed it.
+        change("remove-shard", first, replica, empty)
+        assert first.call("CLUSTER", "NODES").count(b"\n") == 4
+        # A move that stopped after its first command.
+        second.call("CLUSTER", "SETSLOT", 5, "IMPORTING", node_id(primary))
+        change("finish-move", primary, second, 5)
+        assert layout()[3][4:] == ["1", "5"]
+
+
+def wrong_servers_to_restart(options, flavour):
+    with deployed(Replicated, flavour) as shard, deployed(Quorum, flavour) as quorum:
+        primary, first, second = shard.servers
+        script = ("restart-shard", "--restart false", primary, first)
+        moved = "--move-clients false"
+        assert_refused(options, shard, "same server", *script, f"localhost:{first.port}", moved)
+        line = f"replicaof 127.0.0.1 {second.port}"
+        with temporary(Installed, line, flavour=flavour) as chained:
+            wait_until("it follows", lambda: "slave0" in second.info("replication"))
+            chained.wait_until_synced()
+            assert_refused(options, shard, "follows another replica", *script, chained, moved)
+        line = f"sentinel monitor other 127.0.0.1 {quorum.servers[0].port} 1"
+        with temporary(Installed, line, flavour=flavour, modules=[]) as sentinel:
+            watched = f"--sentinel other --sentinels {sentinel}"
+            assert_refused(options, shard, "another primary", *script, second, watched)
+
+        one, two, three = quorum.servers
+        script = ("restart-quorum", f"--restart false --coordinators {one}", one, two)
+        assert_refused(options, quorum, "has 3 nodes, not 2", *script)
+        assert_refused(options, quorum, "same server", *script, f"localhost:{two.port}")
+        assert_refused(options, quorum, f"{three}, which you did not name", *script, primary)
+        # Another address of the right node passes the checks.
+        words = [runbook.SCRIPTS / script[0], *script[1:], f"localhost:{three.port}"]
+        output = runbook.run(quorum, " ".join(map(str, words)), options.program, 1)
+        assert f"the restart of {one} failed" in output, output
+
+
+def files_or_service_of_another_server(options, flavour):
+    with temporary(Installed, flavour=flavour) as server:
+        shell = HostShell(options.program, server)
+        before = shell.config.read_text(), server.call("CONFIG", "GET", "save")
+        command = runbook.command("operations.md", "own-files", [])
+        other_service = 'systemctl() { case $* in *MainPID*) echo 1 ;; *) echo /a.service ;; esac; }\n'
+        status, output = shell.run(other_service + command)
+        assert (status, "does not run this server" in output) == (1, True), output
+
+        (server.home / "orders.conf").write_text('dbfilename "dump-orders.rdb"\n')
+        (server.home / "dump-orders.rdb").touch()
+        status, output = shell.run(command)
+        assert (status, "choose another NAME" in output) == (1, True), output
+        assert (shell.config.read_text(), server.call("CONFIG", "GET", "save")) == before
 
 
 def assert_stays_quiet(deployment, program):
