@@ -117,7 +117,8 @@ def remove(everybody):
     old = primary_of(everybody)
     for reader in sorted(everybody, key=lambda reader: reader is old):
         reader.wait_for("aof_rewrite_in_progress", "0")
-        reader.follow("install.md", "redis-lock remove\n")
+        plan = reader.follow("install.md", "redis-lock remove\n")
+        assert "A restart would change" not in plan, plan
         if reader is old and len(everybody) > 1:
             await_sentinels(everybody)
             reader.follow("install.md", "--without-module")
@@ -149,6 +150,18 @@ def refusals_under_systemd(reader):
     wait_until("it runs", lambda: reader.host.unit("second", "MainPID") != "0", interval=0.5)
     assert "is started with" in reader.fails("sudo redis-lock setup --yes")
     reader.host.shell("sudo systemctl stop second")
+
+    script = "/usr/share/redis-lock/scripts/repair"
+    assert "does not run this server" in reader.fails(f"{script} own-files orders cron")
+
+    # The server has one key, so its snapshot takes as long as this delay.
+    for delay_us, is_slow in ((7_000_000, True), (0, False)):
+        reader.call(f"CONFIG SET rdb-key-save-delay {delay_us}")
+        reader.call("BGSAVE")
+        reader.wait_for("rdb_bgsave_in_progress", "0")
+        plan = reader.follow("setup.md", "redis-lock setup\n")
+        limits = r"redis-server.service has TimeoutStopSec=infinity and TimeoutStartSec=\d"
+        assert bool(re.search(limits, plan)) == is_slow, plan
 
     # The plan needs no write access.
     reader.host.shell(f"sudo chmod o+x /etc/redis; sudo chmod o+r {CONFIGURATION}")
@@ -243,7 +256,8 @@ def load_with_replicas(everybody):
         replica.wait_for("master_link_status", "up")
     await_sentinels(everybody)
     assert "is the primary" in old.fails(guide.block("setup.md", "--accept-quiet-time"), status=75)
-    old.follow("setup.md", "setup --yes")
+    plan = old.follow("setup.md", "setup --yes")
+    assert "A restart would change" not in plan, plan
     old.wait_for("master_link_status", "up")
 
 

@@ -208,9 +208,13 @@ def read_plans(reader, deployment, servers):
 
 
 def save_roles(reader, deployment, new):
-    """Without Sentinel or a cluster, setup refuses each file that still has its old role."""
+    """Without Sentinel or a cluster, setup and the doctor name each file with an old role."""
     host, port = str(new).split(":")
-    for server in deployment.servers[1:]:
+    old, *others = deployment.servers
+    output = redis_lock(reader.options, deployment, new, "doctor")[1]
+    assert f"{old}: WARNING: This server is a replica of {new}, but" in output, output
+    for server in others:
+        assert re.search(f"{server}: WARNING: .* but a restart .* replicaof ", output), output
         assert re.search("PROBLEM: .* replicaof ", reader.on_host(server, "setup\n", status=1))
         file = server.home / "server.conf"
         file.write_text(re.sub(r"(?m)^replicaof .*", "", file.read_text()))
@@ -218,15 +222,31 @@ def save_roles(reader, deployment, new):
             server.add_line(f"replicaof {host} {port}")
 
 
+def hand_back(reader, deployment, old, options=""):
+    def is_known(node):
+        return not re.search(b"disconnected|[ ,]fail", node.call("CLUSTER", "NODES"))
+
+    wait_until("the nodes see each other", lambda: all(map(is_known, deployment.processes)))
+    block = guide.block("upgrade.md", "failover --to")
+    reader.type(old, block.replace("6379", f"{old.port} {options}"))
+    assert deployment.primary() is old
+    deployment.wait_for_replicas()
+
+
 def load_with_replicas(reader, deployment):
     old, *replicas = deployment.servers
     for replica in replicas:
         reader.on_host(replica, "--yes")
         replica.wait_until_synced()
-    reader.on_host(old, "--accept-quiet-time", status=75)
     if is_plain(deployment):
-        save_roles(reader, deployment, deployment.primary())
-    reader.on_host(old, "--yes")
+        assert "restarts in place" in reader.on_host(old, "--yes")
+        deployment.wait_for_replicas()
+        assert deployment.primary() is old
+        return
+    assert "That is expected" in reader.on_host(old, "--accept-quiet-time", status=75)
+    plan = reader.on_host(old, "--yes")
+    assert "A restart would change" not in plan, plan
+    assert ("hand back" in plan) == isinstance(deployment, Sharded), plan
     old.wait_until_synced()
 
 
@@ -252,8 +272,10 @@ def remove(reader, deployment):
     """Follows install.md, from the replicas to the primary."""
     old = deployment.primary()
     for server in sorted(deployment.servers, key=lambda server: server is old):
+        users = server.call("ACL", "USERS")
         plan = configure(reader.options, server, "remove")
         assert "min-replicas-to-write 1, in" in plan, plan
+        assert "A restart would change" not in plan, plan
         if isinstance(deployment, Monitored):
             assert "NOT YET" in configure(reader.options, server, "remove", "--yes", status=1)
         if server is old and not is_plain(deployment):
@@ -264,7 +286,7 @@ def remove(reader, deployment):
         server.start_again()
         deployment.wait_for_replicas()
         assert "lock_version" not in server.info("everything")
-        assert {b"jobs", b"shop"} <= set(server.call("ACL", "USERS"))
+        assert server.call("ACL", "USERS") == users
     assert has_data(deployment.primary())
 
 
@@ -393,6 +415,8 @@ def install(options, flavour, layout):
                 assert layout is Monitored or not rewrites, "something has sent CONFIG REWRITE"
                 create_user(reader, server)
             end_quiet_times(options, deployment, servers)
+            if layout is Sharded:
+                hand_back(reader, deployment, servers[0])
             reader.on_host(servers[0], "redis-lock doctor")
             if replicated:
                 reader.on_host(servers[0], "--dry-run")
@@ -404,6 +428,42 @@ def install(options, flavour, layout):
             with counting(deployment):
                 remove(reader, deployment)
         return reader.executed
+
+
+def primary_without_persistence(options, flavour):
+    """Its restart would erase the replicas' data, so it hands over, and the files need new roles."""
+    with deployed(type("Replicated", (AsFound, Replicated), {}), flavour) as deployment:
+        reader = Reader(options, deployment)
+        old, *replicas = deployment.servers
+        old.call("CONFIG", "SET", "masterauth", PASSWORD, "save", "")
+        old.add_line(f'masterauth {QUOTED}\nsave ""')
+        store_data(old)
+        for replica in replicas:
+            reader.on_host(replica, "--yes")
+            replica.wait_until_synced()
+        plan = reader.on_host(old, "setup\n", status=1)
+        assert re.search("NOT YET: .*run redis-lock failover.*delete the replicaof", plan), plan
+        reader.on_host(old, "--accept-quiet-time", status=75)
+        new = deployment.primary()
+        deployment.wait_for_replicas()
+        save_roles(reader, deployment, new)
+        reader.on_host(old, "--yes")
+        assert "but a restart" not in redis_lock(options, deployment, new, "doctor")[1]
+        for server in deployment.servers:
+            restart(server)
+        deployment.wait_for_replicas()
+        assert deployment.primary() is new
+        assert has_data(new)
+
+
+def hand_back_after_removal(options, flavour):
+    with deployed(Sharded, flavour, lines=("save 3600 1",)) as deployment:
+        reader, old = Reader(options, deployment), deployment.primary()
+        store_data(old)
+        reader.prologue = lambda: HOST + "export REDIS_LOCK_URL\n"
+        assert "hand back: redis-lock failover --without" in configure(options, old, "remove")
+        remove(reader, deployment)
+        hand_back(reader, deployment, old, "--without-module")
 
 
 def persistence_of_replicas(options, flavour):

@@ -20,6 +20,8 @@ import refusals
 import resharding
 import script_guards
 import set_up
+import set_up_plans
+import spread
 import upgrade
 from workers import run_cases
 
@@ -75,6 +77,17 @@ def cases():
         (first_installation.install, oldest, Single),
         (first_installation.install_with_tls, oldest),
         (first_installation.persistence_of_replicas, redis),
+        (first_installation.primary_without_persistence, redis),
+        (first_installation.hand_back_after_removal, valkey),
+        (spread.crowded_host, redis),
+        (script_guards.wrong_nodes_of_a_cluster, redis),
+        (script_guards.wrong_nodes_of_a_cluster, valkey),
+        (script_guards.wrong_servers_to_restart, redis),
+        (script_guards.files_or_service_of_another_server, redis),
+        (set_up_plans.slow_snapshot, redis),
+        *((set_up_plans.changed_settings, server) for server in (oldest, redis, valkey)),
+        (set_up_plans.promised_quiet_time, redis),
+        (set_up_plans.words_of_released_modules, redis),
         *((set_up.unsafe_restarts, server) for server in (oldest, valkey)),
         *((set_up.doctor_finds_leftovers, server) for server in (oldest, redis, valkey)),
         *((set_up.doubtful_snapshots, server) for server in (oldest, valkey)),
@@ -84,7 +97,7 @@ def cases():
         (set_up.adds_only_what_is_missing, redis),
         (set_up.logins, valkey),
         (set_up.unsaved_role, redis),
-        (set_up.without_a_failover, redis),
+        (set_up.one_replica_without_a_failover, redis),
         (set_up.unfit_servers, redis),
         (set_up.shared_files, redis),
         (resharding.slot_open_on_replica, valkey),
@@ -116,7 +129,7 @@ def cases():
 def guards_data(case):
     """Whether the case follows steps that could cost an operator's data."""
     test = case[0]
-    modules = (data_safety, first_installation, loading, script_guards, set_up)
+    modules = (data_safety, first_installation, loading, script_guards, set_up, set_up_plans)
     # missing_write needs an older release than the last, which the gate does not build.
     if test is script_guards.missing_write:
         return False

@@ -295,18 +295,39 @@ def unsaved_role(options, flavour):
         assert "PROBLEM" not in configure(options, server, "remove")
 
 
-def without_a_failover(options, flavour):
+def one_replica_without_a_failover(options, flavour):
     with stock(flavour, 'rename-command FAILOVER ""', "repl-diskless-sync-delay 0") as primary:
         line = f"replicaof 127.0.0.1 {primary.port}"
         with temporary(Installed, line, flavour=flavour, modules=()) as replica:
             replica.wait_until_synced()
-            assert "set this server up last, with --force" in configure(options, primary, "setup")
-            for server, flags in ((replica, []), (primary, ["--force"])):
-                assert "only one replica" in apply(options, server, *flags)[1]
+            primary.call("CONFIG", "SET", "save", "")
+            output = configure(options, primary, "setup", status=1)
+            assert "set this server up last, with --force" in output, output
+            primary.call("CONFIG", "SET", "save", "3600 1 300 100 60 10000")
+            assert "--force" not in configure(options, primary, "setup")
+            for server in (replica, primary):
+                for output in (configure(options, server, "setup"), apply(options, server)[1]):
+                    last_line = output.splitlines()[-1]
+                    assert re.search("only one replica.*advise against.*all writes", last_line)
+                    assert re.search("second replica.*for locks alone", last_line)
                 restart(server)
                 replica.wait_until_synced()
             assert has_data(primary)
             assert has_data(replica)
+            _, output = HostShell(options.program, primary).run("redis-lock doctor")
+            assert f"{primary}: WARNING: This primary has only one replica" in output, output
+
+            # The line that `remove` names is all that still stops writes.
+            replica.crash()
+            output = configure(options, primary, "remove", "--yes")
+            named = re.search(r"refuses ALL writes.*delete this line.*\n +(.*), in (.*)", output)
+            assert named[2] == str(file_of(primary))
+            restart(primary)
+            with contextlib.suppress(ReplyError):
+                raise AssertionError(f"remove has deleted more: {primary.call('SET', 'a', 1)}")
+            edit(primary, named[1], "")
+            restart(primary)
+            assert primary.call("SET", "a", 1) == b"OK"
 
 
 def unfit_servers(options, flavour):
@@ -336,10 +357,16 @@ def shared_files(options, flavour):
         file_of(second).write_text(text)
         restart(second)
         assert_refused(options, first, "also reads", ["setup"])
-        # A stopped instance counts too, if its file is beside the first one's.
+        # A file that no server runs with is only named, as is Redis 8's redis-full.conf.
         HostShell(None, second).service("stop")
         (first.home / "orders.conf").write_text(text)
-        assert_refused(options, first, "orders.conf also reads", ["setup"])
+        (first.home / "full.conf").write_text("include server.conf\n")
+        output = apply(options, first)[1]
+        assert len(re.findall("(?m)^WARNING: .*(orders|full).conf also reads", output)) == 2, output
+        # The first server is stopped for its removal, and then has no process to start from.
+        second.start_again()
+        HostShell(None, first).service("stop")
+        assert_refused(options, first, "orders.conf also reads", ["remove"])
 
     with stock(flavour) as first, stock(flavour, f"dir {first.home}") as second:
         assert "also works in" in configure(options, first, "setup")

@@ -4,7 +4,7 @@
 pub(crate) mod users;
 pub(crate) mod words;
 
-use crate::connect::Node;
+use crate::connect::{Address, Node};
 use crate::deployment::Info;
 use crate::host::{Process, is_same_file};
 use crate::text::shown;
@@ -146,6 +146,19 @@ impl Config {
     pub(crate) fn path_of(&self, name: &str) -> Option<PathBuf> {
         let word = self.word(name).filter(|word| !word.bytes.is_empty())?;
         Some(self.dir.join(word.path()))
+    }
+
+    /// The server that a start would replicate. `replicaof no one` has no port, and so gives `None`.
+    pub(crate) fn primary(&self) -> Option<Address> {
+        let words: Vec<_> = self
+            .last("replicaof")?
+            .values
+            .iter()
+            .map(Word::text)
+            .collect();
+        let line = words.join(" ");
+        let (host, port) = line.split_once(' ')?;
+        Address::new(host, port)
     }
 
     /// Whether the server takes snapshots. It does unless the last `save` line is empty.

@@ -89,6 +89,17 @@ impl Node {
         self.to_string().parse().ok()
     }
 
+    /// The value of `--url` for this server, without its login. `None` for a Unix socket.
+    pub(crate) fn url(&self) -> Option<String> {
+        let Address { host, port } = self.address()?;
+        let scheme = if self.is_tls() { "rediss" } else { "redis" };
+        Some(if host.contains(':') {
+            format!("{scheme}://[{host}]:{port}")
+        } else {
+            format!("{scheme}://{host}:{port}")
+        })
+    }
+
     pub(super) fn with_login(&self, login: &RedisConnectionInfo) -> Self {
         Self(self.0.clone().set_redis_settings(login.clone()))
     }

@@ -7,6 +7,7 @@ pub(crate) mod rights;
 pub(crate) mod sentinel_rights;
 pub(crate) mod sentinels;
 mod server;
+pub(crate) mod wording;
 
 pub(crate) use clock::Clock;
 pub(crate) use server::{Info, Server, wait_for};

@@ -58,7 +58,7 @@ pub(super) fn versions(members: &mut [Member]) {
 
 /// Reports each server whose setting `name` is lower than the required value. That value is the highest one among
 /// `members`, or `usual` if they all have 0. Returns `true` if no server needs a change.
-pub(super) fn raise(members: &mut [Member], name: &str, usual: u64, why: &str) -> bool {
+pub(super) fn raise(members: &mut [Member], name: &'static str, usual: u64, why: &str) -> bool {
     let highest = members
         .iter()
         .filter_map(|member| member.number(name))

@@ -25,22 +25,32 @@ pub(super) enum Replacement {
     Unknown,
 }
 
-/// Computes the length of this server's quiet time, the pause on grants that can follow a restart or promotion. See
-/// docs/reference/guarantees.md for the formula. Returns `None` if a required setting is unknown.
+/// Computes the length of a quiet time, the pause on grants that can follow a restart or promotion. See
+/// docs/reference/guarantees.md for the formula. `node_timeout_ms` is 0 outside a cluster.
+pub(crate) fn quiet_time_ms(max_ttl_ms: u64, lag_s: u64, node_timeout_ms: u64) -> u64 {
+    let others_grant = lag_s.saturating_add(2).saturating_mul(1_000);
+    let ms = max_ttl_ms.saturating_add(others_grant.max(node_timeout_ms));
+    ms.saturating_add(ms / 100 + 2)
+}
+
+/// The length of this server's quiet time. `None` if a required setting is unknown.
 fn quiet_ms(member: &Member) -> Option<u64> {
     let max_ttl = member.number(MAX_TTL)?;
     if max_ttl == 0 {
         return Some(0);
     }
-    let mut others_grant = member
-        .number(MAX_LAG)?
-        .saturating_add(2)
-        .saturating_mul(1_000);
-    if [member.field("redis_mode"), member.field("server_mode")].contains(&"cluster") {
-        others_grant = others_grant.max(member.number("cluster-node-timeout")?);
-    }
-    let ms = max_ttl.saturating_add(others_grant);
-    Some(ms.saturating_add(ms / 100 + 2))
+    let is_in_cluster =
+        [member.field("redis_mode"), member.field("server_mode")].contains(&"cluster");
+    let node_timeout = if is_in_cluster {
+        member.number("cluster-node-timeout")?
+    } else {
+        0
+    };
+    Some(quiet_time_ms(
+        max_ttl,
+        member.number(MAX_LAG)?,
+        node_timeout,
+    ))
 }
 
 fn then_quiet(ms: Option<u64>) -> String {

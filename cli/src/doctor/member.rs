@@ -5,6 +5,7 @@ use super::{append_only, files};
 use crate::config::Config;
 use crate::connect::Node;
 use crate::deployment::discovery::{Known, Link};
+use crate::deployment::wording::{self, Topic};
 use crate::deployment::{Clock, Info, NOTE, Server};
 use crate::failure::{Result, status};
 use crate::reply::{items, text, text_field};
@@ -175,10 +176,11 @@ impl Member {
             } else if line.starts_with(OLD_VALKEY) {
                 self.report.warnings.push(line);
             } else if line != HEALTHY && !line.starts_with(IS_REPLICA) {
+                let topic = wording::topic(&line);
                 let problem = OUTDATED_ADVICE
                     .iter()
                     .fold(line, |line, (old, new)| line.replace(old, new));
-                self.report.problems.push(problem);
+                self.report.add_problem(problem, topic);
             }
         }
         Ok(())
@@ -252,7 +254,7 @@ impl Member {
 
     /// Reports a problem that tells the operator to apply `settings`. It replaces `LOCK.DOCTOR` advice whose list of
     /// changes starts with the same setting, because the module does not know the other servers' values.
-    pub(super) fn demand(&mut self, why: &str, settings: &[(&str, u64)]) {
+    pub(super) fn demand(&mut self, why: &str, settings: &[(&'static str, u64)]) {
         if let Some((first, _)) = settings.first() {
             let asks = ["CONFIG SET", "Set", "Put"].map(|verb| format!("{verb} {first}"));
             let is_outdated = |line: &String| asks.iter().any(|ask| line.contains(ask));
@@ -263,11 +265,13 @@ impl Member {
             .map(|(name, value)| format!("{name} {value}"));
         let pairs: Vec<String> = pairs.collect();
         let has_config = self.setting("appendonly").is_some();
-        self.report.problems.push(if has_config {
+        let problem = if has_config {
             format!("{why} Send CONFIG SET {}.", pairs.join(" "))
         } else {
             let lines = pairs.join(" and ");
             format!("{why} Put {lines} into the configuration file, for the next start.")
-        });
+        };
+        let topic = settings.first().map(|(name, _)| Topic::Setting(name));
+        self.report.add_problem(problem, topic);
     }
 }

@@ -10,16 +10,19 @@ mod forecast;
 mod member;
 mod quorum;
 mod report;
+mod roles;
 mod shard;
 mod slots;
+mod spread;
 mod votes;
 mod watchers;
 
-pub(crate) use forecast::loss_with_replicas;
-pub(crate) use shard::needed_down_after_ms;
+pub(crate) use forecast::{loss_with_replicas, quiet_time_ms};
+pub(crate) use shard::{ONE_REPLICA, needed_down_after_ms};
 
 use crate::connect::{Target, in_parallel};
 use crate::deployment::discovery::{self, Entry, Supervisor};
+use crate::deployment::wording::Topic;
 use crate::deployment::{Info, Server};
 use crate::failure::{Result, status};
 use crate::output::{print, print_json};
@@ -96,12 +99,24 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
     Ok(exit_status(problems))
 }
 
-/// The deployment's problems, each with the address of its server or Sentinel. A missing module is not among them.
-pub(crate) fn problems(target: &Target) -> Result<Vec<(String, String)>> {
-    let reports = examine_all(target)?.reports.into_iter();
-    let with_node =
-        |Report { node, problems, .. }| problems.into_iter().map(move |text| (node.clone(), text));
-    Ok(reports.flat_map(with_node).collect())
+pub(crate) struct Problem {
+    /// The address of the server or Sentinel.
+    pub(crate) node: String,
+    pub(crate) text: String,
+    pub(crate) topic: Option<Topic>,
+}
+
+/// The deployment's problems. A missing module is not among them.
+pub(crate) fn problems(target: &Target) -> Result<Vec<Problem>> {
+    let mut problems = Vec::new();
+    for report in examine_all(target)?.reports {
+        problems.extend(report.problems.into_iter().map(|text| Problem {
+            node: report.node.clone(),
+            topic: report.topics.get(&text).copied(),
+            text,
+        }));
+    }
+    Ok(problems)
 }
 
 /// Checks that a server would get its data back from its append-only file. Returns the problems and the warnings.
@@ -163,6 +178,7 @@ fn examine(entry: Entry, findings: &mut Findings) -> Result<()> {
     if is_cluster {
         slots::judge(groups.iter_mut().map(|(members, _)| members).collect());
     }
+    let mut voters = Vec::new();
     for (mut members, supervisor) in groups {
         if let Some(first) = coordinator.take()
             && let Some(same) = members.iter_mut().find(|one| one.is_same_server(&first))
@@ -172,6 +188,14 @@ fn examine(entry: Entry, findings: &mut Findings) -> Result<()> {
         if !matches!(supervisor, Supervisor::Cluster(_)) {
             shard::warn_of_chains(&mut members);
         }
+        if let Supervisor::Nobody
+        | Supervisor::Unknown {
+            is_watched: false, ..
+        } = supervisor
+        {
+            roles::compare_with_files(&mut members);
+        }
+        let has_vote = matches!(&supervisor, Supervisor::Cluster(Ok(shard)) if shard.has_vote);
         let (replacement, mut reports) = match supervisor {
             Supervisor::Nobody => (Replacement::ByHand, Vec::new()),
             Supervisor::Cluster(electorate) => {
@@ -182,9 +206,11 @@ fn examine(entry: Entry, findings: &mut Findings) -> Result<()> {
                 (watchers::unknown(&mut members, &failure), Vec::new())
             }
         };
+        voters.extend(has_vote.then(|| spread::Shard::of(&members)));
         let cost = shard::judge(&mut members, replacement);
         findings.add(members, cost);
         findings.reports.append(&mut reports);
     }
+    spread::judge(&voters, &mut findings.reports);
     Ok(())
 }

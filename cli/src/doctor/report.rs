@@ -1,7 +1,9 @@
 //! The doctor's findings for one server or Sentinel.
 
 use crate::connect::Node;
+use crate::deployment::wording::Topic;
 use serde::Serialize;
+use std::collections::HashMap;
 use std::fmt::Display;
 
 /// The first line of the `LOCK.DOCTOR` reply if the server has no problems. Notes may follow it.
@@ -32,6 +34,9 @@ pub(super) struct Report {
     /// overall verdict on restarts, as for a Sentinel.
     #[serde(skip)]
     pub(super) next_start: Option<NextStart>,
+    /// The topics of those `problems` that have one, so that `setup` need not search their text.
+    #[serde(skip)]
+    pub(super) topics: HashMap<String, Topic>,
 }
 
 impl Report {
@@ -43,7 +48,13 @@ impl Report {
             error: None,
             was_examined: false,
             next_start: None,
+            topics: HashMap::new(),
         }
+    }
+
+    pub(super) fn add_problem(&mut self, text: String, topic: Option<Topic>) {
+        self.topics.extend(topic.map(|topic| (text.clone(), topic)));
+        self.problems.push(text);
     }
 
     /// Adds a warning that a check was skipped.
@@ -61,6 +72,7 @@ impl Report {
 
     /// Adds this report's problems and warnings to `other`, without duplicates. Used when a server was examined twice.
     pub(super) fn merge_into(self, other: &mut Self) {
+        other.topics.extend(self.topics);
         for (lines, known) in [
             (self.problems, &mut other.problems),
             (self.warnings, &mut other.warnings),

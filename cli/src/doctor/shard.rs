@@ -12,6 +12,11 @@ pub(super) const MAX_TTL: &str = "lock.max-ttl";
 pub(super) const MIN_REPLICAS: &str = "min-replicas-to-write";
 pub(super) const MAX_LAG: &str = "min-replicas-max-lag";
 
+/// Why a primary with one replica is a bad layout, and the ways out.
+pub(crate) const ONE_REPLICA: &str = "With the min-replicas-to-write that locks need, the loss or restart of either \
+                                      server stops all writes, not only locks. Add a second replica, or use a \
+                                      separate server for locks alone.";
+
 const USUAL_MAX_TTL_MS: u64 = 60_000;
 pub(super) const USUAL_LAG_S: u64 = 2;
 
@@ -81,6 +86,10 @@ pub(super) fn judge(members: &mut [Member], replacement: Replacement) -> Cost {
         }
         is_complete &= members.iter().all(|member| member.link != Link::Indirect);
         check_links(members);
+        if let [primary, _] = members {
+            let warning = format!("This primary has only one replica. {ONE_REPLICA}");
+            primary.report.warnings.push(warning);
+        }
         failover_pause(members, replacement)
     };
     let victim = members.first().map(|primary| primary.report.node.clone());

@@ -95,7 +95,14 @@ pub(super) fn carry(shard: &mut Shard, address: &Address) -> Result<()> {
     if let Err(failure) = outcome
         && let left @ 1.. = new.info()?.quiet_ms()
     {
-        let message = format!("{address} stays quiet for {}: {failure}", duration(left));
+        let left = duration(left);
+        let message = if shard.old.info().is_ok_and(|info| !info.has_module()) {
+            format!(
+                "{address} stays quiet for {left}. That is expected, since the old primary lacks the module"
+            )
+        } else {
+            format!("{address} stays quiet for {left}: {failure}")
+        };
         return Err(Failure::new(status::BUSY, message));
     }
     announce(format!("{address} has no quiet time left"));

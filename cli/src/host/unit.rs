@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 const PROPERTIES: &str = "--property=MainPID,ExecStart,WorkingDirectory,FragmentPath,DropInPaths,User,Group,\
-                          SupplementaryGroups,ProtectHome";
+                          SupplementaryGroups,ProtectHome,TimeoutStartUSec,TimeoutStopUSec";
 
 pub(crate) struct Unit {
     pub(crate) name: String,

@@ -13,18 +13,33 @@ use super::settings::{MAX_LAG, MAX_TTL, MIN_REPLICAS};
 use crate::config::words::quote;
 use crate::config::{Config, Directive, Origin};
 use crate::connect::Address;
-use crate::deployment::Server;
+use crate::deployment::{Server, wording};
+use crate::doctor::quiet_time_ms;
 use crate::failure::{Failure, Result};
 use crate::reply::{items, text};
 use crate::text::shown;
 use std::os::unix::ffi::OsStrExt;
 use std::path;
-use std::time::Duration;
 
 /// The comment above the appended lines.
 pub(super) const HEADING: &str = "# Added by redis-lock setup";
 
+const MIGRATION: &str = "cluster-allow-replica-migration";
+const KEEPALIVE: &str = "tcp-keepalive";
+
+/// The settings that can get a line, with the server's defaults.
+pub(super) const STOCK: [(&str, &str); 5] = [
+    (MAX_TTL, "0"),
+    (MIN_REPLICAS, "0"),
+    (MAX_LAG, "10"),
+    (MIGRATION, "yes"),
+    (KEEPALIVE, "300"),
+];
+
 const USUAL_MAX_TTL_MS: u64 = 60_000;
+
+/// The lowest `max-ttl` that the default leases of the packages and of `run` fit.
+const SHORT_MAX_TTL_MS: u64 = 30_000;
 
 struct Additions<'a> {
     config: &'a Config,
@@ -32,6 +47,10 @@ struct Additions<'a> {
     plan: &'a mut Plan,
     /// The lines to append, each with its cost.
     lines: Vec<(String, String)>,
+    /// The `max-ttl` of the next start, or 0 for none.
+    max_ttl_ms: u64,
+    /// The `min-replicas-max-lag` of the next start.
+    lag_s: u64,
 }
 
 pub(super) fn add(
@@ -45,6 +64,8 @@ pub(super) fn add(
         running,
         plan,
         lines: Vec::new(),
+        max_ttl_ms: 0,
+        lag_s: config.value_or(MAX_LAG, "10").parse().unwrap_or(0),
     };
     additions.module(options)?;
     if running.is_replicated() {
@@ -53,10 +74,10 @@ pub(super) fn add(
     }
     if running.is_in_cluster() {
         let cost = "Keeps replicas in their shards. You replace a shard's lost replicas yourself.";
-        additions.setting("cluster-allow-replica-migration", "yes", "no", cost);
+        additions.setting(MIGRATION, "no", cost);
     }
     let cost = "Notices a dead client within 40 seconds, instead of 10 minutes.";
-    additions.setting("tcp-keepalive", "300", "20", cost);
+    additions.setting(KEEPALIVE, "20", cost);
     additions.finish()
 }
 
@@ -79,10 +100,7 @@ impl Additions<'_> {
         let new_limit = self.new_max_ttl(line, options);
         let cost = new_limit.map_or_else(
             || "The server syncs every write, so it needs no limit on leases, and no pause after a restart.".to_owned(),
-            |ms| {
-                let time = humantime::format_duration(Duration::from_millis(ms));
-                format!("No lease can be longer than {time}. After a restart or crash, no lock is granted for a little longer than that.")
-            },
+            |ms| format!("No lease can be longer than {ms} milliseconds."),
         );
         let path = match line.and_then(|line| line.values.first()) {
             Some(word) => config.dir.join(word.path()),
@@ -117,9 +135,11 @@ impl Additions<'_> {
         let notes = Server::new(running.node().clone()).call("LOCK.DOCTOR").ok();
         let notes = notes.filter(|_| running.settings.has_recent_module());
         let notes = notes.map(|reply| items(&reply).iter().filter_map(text).collect::<Vec<_>>());
-        let Some(notes) =
-            notes.filter(|notes| !notes.concat().contains("cannot read its command line"))
-        else {
+        let Some(notes) = notes.filter(|notes| {
+            !notes
+                .iter()
+                .any(|note| wording::cannot_read_command_line(note))
+        }) else {
             self.plan.warn(
                 "The module is loaded, but no file has its loadmodule line. Unless the server's command line has \
                  it, add that line yourself, or a restart forgets the module.",
@@ -128,10 +148,9 @@ impl Additions<'_> {
         };
         let names = running.modules.iter().filter(|(name, _)| name == "lock");
         names.filter_map(|(_, path)| path.file_name()).any(|file| {
-            let line = format!("the loadmodule line of {} ", file.display());
             notes
                 .iter()
-                .any(|note| note.contains(&line) && note.contains("on the command line"))
+                .any(|note| wording::is_loaded_on_command_line(note, file))
         })
     }
 
@@ -174,7 +193,15 @@ impl Additions<'_> {
                  the longest lease that you need, in milliseconds."
             ));
         }
+        self.max_ttl_ms = wanted;
         self.compare_with_peers(MAX_TTL, wanted);
+        // The comparison of the file with the running server does not read load arguments.
+        if let Some(now) = in_force.filter(|now| *now != wanted && config.last(MAX_TTL).is_none()) {
+            self.plan.warn(format!(
+                "A restart would change {MAX_TTL} from {now} to the {wanted} of the loadmodule line. Unless you want \
+                 that, change the value in that line."
+            ));
+        }
         if saved.is_none() && in_force.is_none() && running.info.has_module() {
             self.plan.warn(
                 "The module is in use without a limit on leases. Longer ones will be refused. Those that are held at \
@@ -190,12 +217,9 @@ impl Additions<'_> {
         let was_in_force = self.config.value_or(MIN_REPLICAS, "0") != "0"
             || running.settings.number(MIN_REPLICAS) > Some(0);
         let wanted = self.of_peers(MIN_REPLICAS).unwrap_or(0).max(half);
-        let cost = format!(
-            "A primary with fewer than {wanted} of its {} replicas refuses ALL writes, not only locks.",
-            running.replicas
-        );
+        let cost = refusal_of_writes(&wanted.to_string());
         let needed = self
-            .setting(MIN_REPLICAS, "0", &wanted.to_string(), &cost)
+            .setting(MIN_REPLICAS, &wanted.to_string(), &cost)
             .parse()
             .unwrap_or(0);
         if needed < half {
@@ -215,24 +239,19 @@ impl Additions<'_> {
                 running.linked_replicas
             ));
         }
-        if running.replicas == 1 {
-            self.plan.warn("There is only one replica. While either server is down or restarts, the other refuses all writes. Add a second replica.");
-        }
         // With `min-replicas-to-write` in force, even the default lag is a limit that the operator relies on.
         let lag = match running.settings.get(MAX_LAG) {
             lag if was_in_force => lag.unwrap_or("10".to_owned()),
             _ => self.of_peers(MAX_LAG).unwrap_or(2).to_string(),
         };
         let cost = format!("A replica that has been silent for {lag} seconds does not count.");
-        let lag = self
-            .setting(MAX_LAG, "10", &lag, &cost)
-            .parse()
-            .unwrap_or(0);
+        let lag = self.setting(MAX_LAG, &lag, &cost).parse().unwrap_or(0);
         if lag == 0 {
             self.plan.warn(format!(
                 "{MAX_LAG} is 0, which switches {MIN_REPLICAS} off. Set it to 2."
             ));
         }
+        self.lag_s = lag;
         self.compare_with_peers(MAX_LAG, lag);
         super::replication::check_down_after(running, lag, self.plan);
     }
@@ -243,11 +262,8 @@ impl Additions<'_> {
         let Self {
             config, running, ..
         } = *self;
-        let mut peers = running.known_peers();
-        let has_handed_over = !running.info.has_module()
-            && peers.any(|(peer, info, _)| peer.is_primary && info.has_module());
         if let Some(Address { host, port }) = running.info.primary()
-            && has_handed_over
+            && running.has_handed_over()
             && !running.is_in_cluster()
             && config.last("replicaof").is_none()
         {
@@ -258,9 +274,11 @@ impl Additions<'_> {
         }
     }
 
-    /// Adds a line for a setting whose default is `stock`, unless the operator has chosen a value. Returns the value
-    /// of the next start.
-    fn setting(&mut self, name: &str, stock: &str, wanted: &str, cost: &str) -> String {
+    /// Adds a line for one of the settings in [`STOCK`], unless the operator has chosen a value. Returns the value of
+    /// the next start.
+    fn setting(&mut self, name: &str, wanted: &str, cost: &str) -> String {
+        let stock = STOCK.iter().find(|(known, _)| *known == name);
+        let stock = stock.map_or("", |(_, value)| value);
         let saved = self.config.value_or(name, stock).to_lowercase();
         // A value from `CONFIG SET` is the operator's too, and the restart would undo it.
         let in_force = self
@@ -286,6 +304,7 @@ impl Additions<'_> {
         } else {
             "Keeps the value that the server has now."
         };
+        self.plan.cover(name);
         self.lines.push((
             format!("{name} {}", quote(value.as_bytes())),
             cost.to_owned(),
@@ -329,23 +348,79 @@ impl Additions<'_> {
         }
     }
 
-    fn finish(self) -> Result<()> {
+    /// Says how long a restart stops grants, and what shorter leases would gain. `None` if it does not stop them.
+    fn quiet_time(&self) -> Option<Vec<String>> {
         let Self {
-            config,
-            running,
-            plan,
-            lines,
+            config, running, ..
+        } = *self;
+        if self.max_ttl_ms == 0 || !running.is_replicated() && syncs_every_write(config) {
+            return None;
+        }
+        let node_timeout = config
+            .value_or("cluster-node-timeout", "15000")
+            .parse()
+            .ok();
+        let node_timeout = node_timeout
+            .filter(|_| running.is_in_cluster())
+            .unwrap_or(0);
+        let seconds = |ms| quiet_time_ms(ms, self.lag_s, node_timeout).saturating_add(500) / 1_000;
+        let mut lines = vec![format!(
+            "After this restart, and after any crash or plain restart, no lock is granted for {} seconds.",
+            seconds(self.max_ttl_ms)
+        )];
+        if self.max_ttl_ms > SHORT_MAX_TTL_MS {
+            let is_free = !running.info.has_module()
+                && self
+                    .lines
+                    .iter()
+                    .any(|(line, _)| line.starts_with("loadmodule"))
+                && self.of_peers(MAX_TTL).is_none();
+            let how = match (is_free, running.is_replicated()) {
+                (true, false) => "--max-ttl 30s",
+                (true, true) => "--max-ttl 30s on every server",
+                (false, false) => "a max-ttl of 30000",
+                (false, true) => "a max-ttl of 30000 on every server",
+            };
+            lines.push(format!(
+                "With {how}, that would be {} seconds. No lease or minimum hold could then be longer than 30 seconds.",
+                seconds(SHORT_MAX_TTL_MS)
+            ));
+        }
+        Some(lines)
+    }
+
+    fn finish(mut self) -> Result<()> {
+        let Self {
+            config, running, ..
         } = self;
+        let lines = &self.lines;
         let is_pending = !running.info.has_module()
             || lines.is_empty()
                 && config.word(MAX_TTL).is_some()
                 && running.settings.number(MAX_TTL) == Some(0);
-        if is_pending || !lines.is_empty() {
-            plan.next_step = Some(running.instruction("Restart"));
-        }
-        if lines.is_empty() {
+        if !is_pending && lines.is_empty() {
             return Ok(());
         }
+        self.plan.next_step = Some(running.instruction("Restart"));
+        if !lines.is_empty() {
+            self.append_lines()?;
+        }
+        if let Some(lines) = self.quiet_time() {
+            self.plan.describe("");
+            for line in lines {
+                self.plan.describe(line);
+            }
+        }
+        Ok(())
+    }
+
+    fn append_lines(&mut self) -> Result<()> {
+        let Self {
+            config,
+            plan,
+            lines,
+            ..
+        } = self;
         let file = config
             .files
             .first()
@@ -360,6 +435,16 @@ impl Additions<'_> {
             append(&file.bytes, [HEADING].into_iter().chain(lines)),
         ));
         Ok(())
+    }
+}
+
+/// Says what `min-replicas-to-write` does with the value `needed`.
+pub(super) fn refusal_of_writes(needed: &str) -> String {
+    match needed {
+        "1" => "A primary without a replica in sync refuses ALL writes, not only locks.".to_owned(),
+        _ => format!(
+            "A primary with fewer than {needed} replicas in sync refuses ALL writes, not only locks."
+        ),
     }
 }
 

@@ -6,7 +6,6 @@ use super::plan::Plan;
 use crate::config::users::{self, User};
 use crate::config::words::{quote, split_at_spaces};
 use crate::config::{Config, Origin};
-use crate::connect::Address;
 use crate::deployment::is_same;
 use crate::host::is_same_file;
 use crate::reply::{bytes, items};
@@ -48,17 +47,7 @@ pub(super) fn remedy(config: &Config, running: &Running, name: &str, line: &str)
 
 fn check_role(config: &Config, running: &Running, plan: &mut Plan) {
     let line = config.last("replicaof");
-    let words: Vec<String> = line
-        .iter()
-        .flat_map(|line| &line.values)
-        .map(|word| word.text().into_owned())
-        .collect();
-    // `replicaof no one` has no port, and so gives `None`.
-    let saved = words
-        .join(" ")
-        .split_once(' ')
-        .and_then(|(host, port)| Address::new(host, port));
-    match (running.info.primary(), saved, line) {
+    match (running.info.primary(), config.primary(), line) {
         (Some(primary), Some(saved), _) if is_same(&primary, &saved) => {}
         (Some(primary), _, _) => plan.refuse(format!(
             "The server is a replica of {primary}, but its configuration does not say so, and a restart would change \
@@ -127,6 +116,7 @@ fn check_settings(config: &Config, running: &Running, plan: &mut Plan) {
                 _ => format!("{name} {}", quote(value)),
             };
             let remedy = remedy(config, running, name, &line);
+            plan.cover(name);
             plan.refuse(format!(
                 "The server's {name} differs from its configuration, {effect}. {remedy}"
             ));

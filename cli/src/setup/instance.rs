@@ -180,6 +180,11 @@ impl Running {
         )
     }
 
+    /// Whether neither Sentinel nor a cluster is known to manage the roles.
+    pub(super) fn is_plain(&self) -> bool {
+        !self.is_in_cluster() && !self.is_watched()
+    }
+
     pub(super) fn is_replicated(&self) -> bool {
         self.replicas > 0
     }
@@ -190,6 +195,13 @@ impl Running {
             let (info, settings) = peer.state.as_ref().ok()?;
             Some((peer, info, settings))
         })
+    }
+
+    /// Whether the server lacks the module while its primary has it, as the last server of a shard does once it has
+    /// handed over.
+    pub(super) fn has_handed_over(&self) -> bool {
+        let mut peers = self.known_peers();
+        !self.info.has_module() && peers.any(|(peer, info, _)| peer.is_primary && info.has_module())
     }
 
     /// The sentence that tells the operator to `verb` the server.

@@ -7,9 +7,10 @@ use crate::host::is_own_name;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use std::io::ErrorKind;
-use std::net::{IpAddr, TcpStream};
+use std::net::{IpAddr, TcpStream, ToSocketAddrs};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
+use std::time::Duration;
 use webpki::EndEntityCert;
 
 const LOGIN_HINT: &str = "The file has no password that works. Give a login by --user and REDIS_LOCK_AUTH, in a root \
@@ -100,6 +101,19 @@ fn is_closed(target: &Target) -> bool {
                 ErrorKind::TimedOut | ErrorKind::PermissionDenied
             )
         })
+    })
+}
+
+/// Whether something on this host listens at an address that `other` has and `own` lacks.
+pub(super) fn has_listener(other: &Config, own: &Config) -> bool {
+    let own = urls(own);
+    let mut urls = urls(other).into_iter().filter(|url| !own.contains(url));
+    urls.any(|url| match url.split_once("://") {
+        Some((_, address)) => {
+            let mut resolved = address.to_socket_addrs().into_iter().flatten();
+            resolved.any(|one| TcpStream::connect_timeout(&one, Duration::from_secs(1)).is_ok())
+        }
+        None => UnixStream::connect(url).is_ok(),
     })
 }
 

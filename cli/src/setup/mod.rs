@@ -6,10 +6,13 @@
 
 mod additions;
 mod differences;
+mod drift;
 mod edit;
 mod hook;
 mod instance;
+mod leftovers;
 mod login;
+mod order;
 mod plan;
 mod prerequisites;
 mod remove;
@@ -92,6 +95,7 @@ pub(crate) fn run(connection: &connect::Options, options: &Options) -> Result<u8
     additions::add(&config, &running, options, &mut plan)?;
     prerequisites::check(&config, &running, &mut plan);
     replication::check(&config, &running, &mut plan);
+    order::check(&config, &running, &mut plan);
     restart::check(&config, &mut running, &mut plan);
     sharing::check(&config, Some(&running), &mut plan);
     replication::name_remaining_problems(&running, &mut plan);

@@ -15,6 +15,8 @@ pub(super) struct Plan {
     pub(super) edits: Vec<Edit>,
     /// Whether the edits put the server's present role into its file.
     pub(super) saves_role: bool,
+    /// The settings that the edits or a finding already deal with, and that need no second finding.
+    covered: Vec<String>,
     warnings: Vec<String>,
     /// Faults that make the advised restart unsafe.
     refusals: Vec<String>,
@@ -22,6 +24,8 @@ pub(super) struct Plan {
     earlier_steps: Vec<String>,
     /// What the operator has to do once the edits are made.
     pub(super) next_step: Option<String>,
+    /// A warning against the whole plan. It is printed last, after any invitation to go on.
+    pub(super) objection: Option<String>,
 }
 
 impl Plan {
@@ -74,6 +78,15 @@ impl Plan {
         self.refusals.iter().any(|refusal| refusal == text)
     }
 
+    /// Excepts a setting from the comparison of the file with the running server.
+    pub(super) fn cover(&mut self, setting: &str) {
+        self.covered.push(setting.to_owned());
+    }
+
+    pub(super) fn covers(&self, setting: &str) -> bool {
+        self.covered.iter().any(|name| name == setting)
+    }
+
     pub(super) fn postpone(&mut self, earlier_step: impl Into<String>) {
         self.earlier_steps.push(earlier_step.into());
     }
@@ -86,6 +99,14 @@ impl Plan {
         confirm: impl FnOnce() -> Result<()>,
     ) -> Result<u8> {
         self.show()?;
+        let outcome = self.conclude(request, confirm);
+        if let Some(objection) = &self.objection {
+            print([String::new(), format!("WARNING: {objection}")])?;
+        }
+        outcome
+    }
+
+    fn conclude(&self, request: &Request, confirm: impl FnOnce() -> Result<()>) -> Result<u8> {
         let is_stopped = !self.refusals.is_empty() || request.yes && !self.earlier_steps.is_empty();
         if is_stopped && !request.force {
             return Err(Failure::failed(if self.refusals.is_empty() {

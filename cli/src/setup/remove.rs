@@ -4,6 +4,8 @@ use super::additions::HEADING;
 use super::differences::undeclared_modules;
 use super::edit::Edit;
 use super::instance::Running;
+use super::leftovers;
+use super::order::hand_back;
 use super::plan::Plan;
 use super::replication::check_main_file;
 use crate::config::users::with_selectors;
@@ -13,18 +15,7 @@ use crate::text::{escape, shown};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-const MODULES: [&str; 2] = ["lock", "quorum"];
-
-/// The server's own settings that our pages and `setup` advise, with their defaults. The operator may have had them
-/// before, or rely on them now, so they stay.
-const ADVISED: [(&str, &str); 6] = [
-    ("min-replicas-to-write", "0"),
-    ("min-replicas-max-lag", "10"),
-    ("cluster-allow-replica-migration", "yes"),
-    ("tcp-keepalive", "300"),
-    ("appendonly", "no"),
-    ("appendfsync", "everysec"),
-];
+pub(super) const MODULES: [&str; 2] = ["lock", "quorum"];
 
 /// The changes to one file.
 #[derive(Default)]
@@ -80,6 +71,7 @@ pub(super) fn delete_lines(config: &Config, running: Option<&Running>, plan: &mu
         if !is_module && !is_setting && rules.is_empty() {
             continue;
         }
+        plan.cover(&line.name);
         let Some((index, span)) = line.line.clone() else {
             plan.refuse(format!(
                 "The server's command line has --{} for the module. Delete it there first.",
@@ -128,23 +120,8 @@ pub(super) fn delete_lines(config: &Config, running: Option<&Running>, plan: &mu
             plan.edits.push(Edit::change(file, changes.apply(file)));
         }
     }
-    name_what_stays(config, plan);
+    leftovers::name(config, plan);
     advise(config, running, !files.is_empty(), plan);
-}
-
-fn name_what_stays(config: &Config, plan: &mut Plan) {
-    let kept = ADVISED.iter().filter_map(|(name, default)| {
-        let value = config.value_or(name, default);
-        let place = config.place(config.last(name)?);
-        (!value.eq_ignore_ascii_case(default)).then(|| format!("{name} {value}, {place}"))
-    });
-    let kept: Vec<String> = kept.collect();
-    if !kept.is_empty() {
-        plan.section(
-            "These settings stay, although they may have come with the module:".to_owned(),
-            kept,
-        );
-    }
 }
 
 fn advise(config: &Config, running: Option<&Running>, has_changes: bool, plan: &mut Plan) {
@@ -190,7 +167,11 @@ fn advise(config: &Config, running: Option<&Running>, has_changes: bool, plan: &
         && running.is_in_cluster()
         && running.is_replicated()
     {
-        plan.warn("Writes fail while a primary restarts. To avoid that, first run redis-lock failover --without-module.");
+        plan.warn(format!(
+            "Writes fail while a primary restarts. To avoid that, first run redis-lock failover --without-module. \
+             When this server is in sync again, hand back: {}",
+            hand_back(running, "--without-module ")
+        ));
     }
 }
 

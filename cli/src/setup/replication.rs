@@ -1,13 +1,15 @@
-//! Checks the set-up of a server that is or has a replica. The steps promote a replica and demote the primary, so
-//! each must be fit for the other's role.
+//! Checks the set-up of a server that is or has a replica. The set-up or a later upgrade promotes a replica and
+//! demotes the primary, so each must be fit for the other's role.
 
 use super::differences::undeclared_modules;
 use super::instance::{Peer, Running};
+use super::order::restarts_in_place;
 use super::plan::Plan;
 use super::settings::{MAX_LAG, MAX_TTL, MIN_REPLICAS, Settings};
 use crate::config::{Config, Directive, Origin};
 use crate::deployment::discovery::Supervisor;
-use crate::doctor;
+use crate::deployment::wording::Topic;
+use crate::doctor::{self, Problem};
 use crate::text::shown;
 
 /// How much of its data a server keeps through a crash, from least to most.
@@ -65,12 +67,19 @@ pub(super) fn check(config: &Config, running: &Running, plan: &mut Plan) {
             Ok(None) => {}
         }
     }
-    check_order(running, plan);
+    if running.replicas == 1 {
+        plan.objection = Some(format!(
+            "There is only one replica, so we advise against this set-up. {}",
+            doctor::ONE_REPLICA
+        ));
+    }
     check_persistence(running, plan);
     warn_of_erased_data(running, plan);
     if running.info.is_primary() {
         check_replication_login(config, running, plan);
-        check_failover(config, running, plan);
+        if !restarts_in_place(config, running) {
+            check_failover(config, running, plan);
+        }
     }
     let timeout = "cluster-node-timeout";
     for (peer, _, settings) in running.known_peers().filter(|_| running.is_in_cluster()) {
@@ -119,32 +128,6 @@ pub(super) fn check_main_file(
     }
 }
 
-fn check_order(running: &Running, plan: &mut Plan) {
-    if plan.next_step.is_none() {
-        return;
-    }
-    if running.info.is_primary() && !running.info.has_module() {
-        return plan.postpone(
-            "This is a primary with replicas. Set up and restart each replica, run redis-lock failover --no-rewrite \
-             --accept-quiet-time, and then set up this server.",
-        );
-    }
-    if running.info.is_primary() {
-        plan.warn(
-            "Restarting a primary costs a quiet time, and under Sentinel a failover undoes the new lines. Set up the \
-             replicas first, run redis-lock failover, and then set up this server.",
-        );
-    }
-    for (peer, info, _) in running.known_peers() {
-        if !info.is_primary() && !info.is_linked() {
-            plan.postpone(format!(
-                "The replica {} is not in sync yet. Restart no other server until it is.",
-                peer.node
-            ));
-        }
-    }
-}
-
 /// Checks that this replica, once promoted, would keep as much as its primary does.
 fn check_persistence(running: &Running, plan: &mut Plan) {
     // Sentinel never promotes a replica with the priority 0, and neither does `redis-lock failover` by itself.
@@ -158,8 +141,8 @@ fn check_persistence(running: &Running, plan: &mut Plan) {
         && own < theirs
     {
         plan.refuse(format!(
-            "The set-up promotes a replica, but this one has {}, while its primary has {}. Give it the same first. The \
-             manual's append-only.md has the steps for the file.",
+            "The set-up or an upgrade promotes a replica, but this one has {}, while its primary has {}. Give it the \
+             same first. The manual's append-only.md has the steps for the file.",
             own.name(),
             theirs.name()
         ));
@@ -264,21 +247,20 @@ pub(super) fn name_remaining_problems(running: &Running, plan: &mut Plan) {
     // The plan has its own findings on these, and the doctor sees their values from before the restart.
     // A quiet time ends by itself.
     let covered = [
-        MAX_TTL,
-        MIN_REPLICAS,
-        MAX_LAG,
-        "cluster-allow-replica-migration",
-        "maxmemory-policy",
-        "tcp-keepalive",
-        "it is quiet for",
+        Topic::Setting(MAX_TTL),
+        Topic::Setting(MIN_REPLICAS),
+        Topic::Setting(MAX_LAG),
+        Topic::Setting("cluster-allow-replica-migration"),
+        Topic::Setting("maxmemory-policy"),
+        Topic::Setting("tcp-keepalive"),
+        Topic::QuietTime,
     ];
     match doctor::problems(&running.target) {
         Err(failure) => plan.skip("the rest of the deployment", failure),
         Ok(problems) => {
-            for (node, problem) in problems {
-                if !plan.has_refused(&problem) && !covered.iter().any(|name| problem.contains(name))
-                {
-                    plan.warn(format!("{node}: {problem}"));
+            for Problem { node, text, topic } in problems {
+                if !plan.has_refused(&text) && topic.is_none_or(|topic| !covered.contains(&topic)) {
+                    plan.warn(format!("{node}: {text}"));
                 }
             }
         }

@@ -1,8 +1,8 @@
 //! Checks that a server would come back from a restart with its data.
 
-use super::differences;
 use super::instance::Running;
 use super::plan::Plan;
+use super::{differences, drift};
 use crate::config::Config;
 use crate::config::words::Word;
 use crate::deployment::Info;
@@ -15,9 +15,14 @@ pub(super) const NEEDS_ROOT: &str =
 
 const ON_TERM: &str = "shutdown-on-sigterm";
 
+/// A snapshot that takes longer is named. This is half of the shortest usual limit for a stop.
+const SLOW_SNAPSHOT_S: u64 = 5;
+
 pub(super) fn check(config: &Config, running: &mut Running, plan: &mut Plan) {
     check_persistence(config, running, plan);
+    warn_of_slow_snapshot(config, running, plan);
     differences::check(config, running, plan);
+    drift::check(config, running, plan);
     if running.info.field("aof_enabled") == "1" {
         let (problems, warnings) =
             doctor::check_append_only_file(&mut running.server, &running.info);
@@ -81,26 +86,87 @@ fn check_persistence(config: &Config, running: &Running, plan: &mut Plan) {
     }
 }
 
+/// Whether the running server would have all its data after a plain restart, without the help of a primary.
+pub(super) fn keeps_data(config: &Config, running: &Running) -> bool {
+    (running.info.field("aof_enabled") == "1" || saves_at_term(config, running))
+        && config.path_of("preload-file").is_none()
+}
+
+/// A service manager kills a server that takes too long to save, and restarts one that takes too long to load.
+fn warn_of_slow_snapshot(config: &Config, running: &Running, plan: &mut Plan) {
+    // A rewrite of the append-only file begins with a snapshot too.
+    let fields = [
+        "rdb_last_bgsave_time_sec",
+        "rdb_current_bgsave_time_sec",
+        "aof_last_rewrite_time_sec",
+    ];
+    let times = fields
+        .iter()
+        .flat_map(|name| running.info.field(name).parse::<u64>());
+    let Some(seconds) = times.max().filter(|seconds| *seconds > SLOW_SNAPSHOT_S) else {
+        return;
+    };
+    let effect = if saves_at_term(config, running) {
+        "A stop writes another, and a start can take as long. A stop that is cut short can lose the newest writes, and \
+         a start that is cut short never ends."
+    } else {
+        "A start can take as long, and never ends if it is cut short."
+    };
+    let limits = match &running.unit {
+        Some(unit) => format!(
+            "{} has TimeoutStopSec={} and TimeoutStartSec={}.",
+            unit.name,
+            unit.property("TimeoutStopUSec"),
+            unit.property("TimeoutStartUSec")
+        ),
+        None => "By default, Docker and supervisord allow 10 seconds for a stop, and systemd 90 for a stop or a start."
+            .to_owned(),
+    };
+    plan.warn(format!(
+        "A snapshot of this server has taken {seconds} seconds. {effect} {limits} Raise any limit that is not well \
+         above that time."
+    ));
+}
+
+fn saved_value(config: &Config, name: &str) -> String {
+    let words = config.last(name).into_iter().flat_map(|line| &line.values);
+    words.map(Word::text).collect::<Vec<_>>().join(" ")
+}
+
+/// The running server's value, or else the file's.
+fn current_value(config: &Config, running: &Running, name: &str) -> String {
+    let value = running.settings.get(name);
+    value.unwrap_or_else(|| saved_value(config, name))
+}
+
+fn takes_snapshots(config: &Config, running: &Running) -> bool {
+    let points = running.settings.get("save");
+    points.map_or(config.has_snapshots(), |points| !points.is_empty())
+}
+
+fn saves_at_term(config: &Config, running: &Running) -> bool {
+    saves_at_stop(
+        takes_snapshots(config, running),
+        &current_value(config, running, ON_TERM),
+    )
+}
+
 /// Checks a server whose data survives the restart only in the snapshot that it writes when it stops.
 fn check_final_snapshot(config: &Config, running: &Running, plan: &mut Plan) {
     let Running { info, settings, .. } = running;
-    let saved = |name| {
-        let words = config.last(name).into_iter().flat_map(|line| &line.values);
-        words.map(Word::text).collect::<Vec<_>>().join(" ")
-    };
-    let current = |name| settings.get(name).unwrap_or_else(|| saved(name));
+    let current = |name| current_value(config, running, name);
     let points = settings.get("save");
-    let has_snapshots = points
-        .as_ref()
-        .map_or(config.has_snapshots(), |points| !points.is_empty());
-    let on_term = current(ON_TERM);
-    if !saves_at_stop(has_snapshots, &on_term) {
-        return plan.refuse(unsaved_data(has_flag(&on_term, "nosave"), points.is_some()));
+    let has_snapshots = takes_snapshots(config, running);
+    if !saves_at_term(config, running) {
+        let has_nosave = has_flag(&current(ON_TERM), "nosave");
+        plan.cover(if has_nosave { ON_TERM } else { "save" });
+        return plan.refuse(unsaved_data(has_nosave, points.is_some()));
     }
-    if !saves_at_stop(config.has_snapshots(), &saved(ON_TERM)) {
+    if !saves_at_stop(config.has_snapshots(), &saved_value(config, ON_TERM)) {
         let lacks_points = has_snapshots && !config.has_snapshots();
         let name = if lacks_points { "save" } else { ON_TERM };
         let line = format!("{name} {}", current(name));
+        plan.cover(name);
         plan.refuse(format!(
             "The server saves when it stops, but would not after this restart. The next one would then lose writes, \
              and load an old snapshot. {}",

@@ -4,6 +4,7 @@
 //! places where other servers keep them.
 
 use super::instance::Running;
+use super::login::has_listener;
 use super::plan::Plan;
 use super::restart::NEEDS_ROOT;
 use crate::config::{self, Config};
@@ -29,7 +30,7 @@ pub(super) fn check(config: &Config, running: Option<&Running>, plan: &mut Plan)
     }
     let neighbours = process.map(Process::neighbours).unwrap_or_default();
     let mut explained = 0;
-    for other in other_configs(config, process, plan) {
+    for (other, is_started) in other_configs(config, process, plan) {
         let name = shown(&other.path);
         let is_read = |path: &Path| {
             other
@@ -45,9 +46,16 @@ pub(super) fn check(config: &Config, running: Option<&Running>, plan: &mut Plan)
                 "Move the module's lines and users out of it, into each server's own file."
             };
             let path = shown(&path);
-            plan.refuse(format!(
-                "{name} also reads {path}, so its server would get the change too. {remedy}"
-            ));
+            if is_started || has_listener(&other, config) {
+                plan.refuse(format!(
+                    "{name} also reads {path}, so its server would get the change too. {remedy}"
+                ));
+            } else {
+                plan.warn(format!(
+                    "{name} also reads {path}. No server seems to run with it, but one would get the change too. If \
+                     you use that file: {remedy}"
+                ));
+            }
         }
         let is_copy = ADDRESS
             .iter()
@@ -90,7 +98,8 @@ fn shared_data(one: &Config, other: &Config) -> Option<PathBuf> {
 }
 
 /// Reads the files beside `own`, those of the same name in the neighbouring folders, and those of running servers.
-fn other_configs(own: &Config, process: Option<&Process>, plan: &mut Plan) -> Vec<Config> {
+/// Also returns whether a process is known to have been started with the file.
+fn other_configs(own: &Config, process: Option<&Process>, plan: &mut Plan) -> Vec<(Config, bool)> {
     let mut found: Vec<Config> = Vec::new();
     let mut paths = Vec::new();
     for other in process.map(Process::other_servers).unwrap_or_default() {
@@ -110,6 +119,7 @@ fn other_configs(own: &Config, process: Option<&Process>, plan: &mut Plan) -> Ve
             None => paths.extend(other.dir().iter().flat_map(|dir| config::matching(dir, "*.conf"))),
         }
     }
+    let started = found.len();
     for file in [Ok(own.path.clone()), fs::canonicalize(&own.path)]
         .into_iter()
         .flatten()
@@ -137,8 +147,12 @@ fn other_configs(own: &Config, process: Option<&Process>, plan: &mut Plan) -> Ve
     }
     // Leave out Sentinels, and files of other kinds, such as a cluster's nodes.conf.
     let marks = ["port", "tls-port", "unixsocket", "dir", "include"];
-    found.retain(|config| {
+    let is_of_server = |config: &Config| {
         config.last("sentinel").is_none() && marks.iter().any(|name| config.last(name).is_some())
-    });
-    found
+    };
+    let numbered = found.into_iter().enumerate();
+    numbered
+        .filter(|(_, config)| is_of_server(config))
+        .map(|(index, config)| (config, index < started))
+        .collect()
 }

@@ -71,6 +71,8 @@ pub(crate) enum Supervisor {
 pub(crate) struct Electorate {
     voters: usize,
     online: usize,
+    /// Whether this shard's own primary has slots, and so a vote in the other shards' elections.
+    pub(crate) has_vote: bool,
 }
 
 impl Electorate {

@@ -30,6 +30,7 @@ pub(super) fn around(start: &Member, members: &[Member]) -> Group {
     group.supervisor = Supervisor::Cluster(Ok(Electorate {
         voters: voters.clone().count(),
         online: voters.filter(|one| one.is_online).count(),
+        has_vote: own.iter().any(|one| one.is_voter),
     }));
     group
 }

@@ -1,0 +1,101 @@
+//! The words by which `setup` and the doctor's checks of files recognise lines of `LOCK.DOCTOR`.
+//!
+//! Released modules report these facts only in English, so this file has to match every release. The tests below have
+//! the released lines, and `tests/runbooks/set_up_plans.py` tries the real modules.
+
+use std::ffi::OsStr;
+
+/// The settings that identify a problem, because its remedy names them.
+const SETTINGS: [&str; 6] = [
+    "lock.max-ttl",
+    "min-replicas-to-write",
+    "min-replicas-max-lag",
+    "cluster-allow-replica-migration",
+    "maxmemory-policy",
+    "tcp-keepalive",
+];
+
+/// What a problem is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Topic {
+    Setting(&'static str),
+    /// A quiet time that is counting down.
+    QuietTime,
+}
+
+pub(crate) fn topic(line: &str) -> Option<Topic> {
+    if line.contains("it is quiet for") {
+        return Some(Topic::QuietTime);
+    }
+    let setting = SETTINGS.into_iter().find(|name| line.contains(name));
+    setting.map(Topic::Setting)
+}
+
+pub(crate) fn cannot_read_command_line(line: &str) -> bool {
+    line.contains("cannot read its command line")
+}
+
+pub(crate) fn is_loaded_on_command_line(line: &str, module: &OsStr) -> bool {
+    line.contains(&format!("the loadmodule line of {} ", module.display()))
+        && line.contains("on the command line")
+}
+
+pub(crate) fn has_role_on_command_line(line: &str) -> bool {
+    line.contains("replicaof is set on the command line")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn released_problems_have_their_topics() {
+        for (line, expected) in [
+            (
+                "This server grants no locks now: it is quiet for 72722 ms more, since it was started",
+                Some(Topic::QuietTime),
+            ),
+            (
+                "This server grants no locks now: it is quiet, since it was without its replicas",
+                None,
+            ),
+            (
+                "A promoted replica may lack recent locks, and grant them a second time. Send CONFIG SET \
+                 lock.max-ttl 60000.",
+                Some(Topic::Setting("lock.max-ttl")),
+            ),
+            (
+                "The server does not detect dead clients, so they stay in the queues of locks. Put tcp-keepalive 20 \
+                 into the configuration file, for the next start.",
+                Some(Topic::Setting("tcp-keepalive")),
+            ),
+            (
+                "This server grants no locks now: its memory is full (OOM). Raise maxmemory, or delete other data.",
+                None,
+            ),
+        ] {
+            assert_eq!(topic(line), expected, "{line}");
+        }
+    }
+
+    #[test]
+    fn released_notes_tell_what_is_on_the_command_line() {
+        let module = OsStr::new("libredis_lock.so");
+        let once = "Note: CONFIG REWRITE would keep this server from starting: it would add the loadmodule line of \
+                    libredis_lock.so to the main configuration file, although that is on the command line already.";
+        let twice = "Note: the loadmodule line of libredis_lock.so is in the main configuration file, and also on the \
+                     command line.";
+        let role = "Note: replicaof is set on the command line, so a restart after a failover would bring back the \
+                    old role.";
+        let unread = "Note: The module cannot read its command line, and so cannot tell whether a restart keeps the \
+                      settings.";
+        let included = |line: &str| line.replace("on the command line", "in an included file");
+        for line in [once, twice] {
+            assert!(is_loaded_on_command_line(line, module));
+            assert!(!is_loaded_on_command_line(line, OsStr::new("other.so")));
+            assert!(!is_loaded_on_command_line(&included(line), module));
+        }
+        assert!(has_role_on_command_line(role) && !has_role_on_command_line(&included(role)));
+        assert!(cannot_read_command_line(unread) && !cannot_read_command_line(once));
+    }
+}

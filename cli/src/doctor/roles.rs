@@ -1,0 +1,43 @@
+//! Warns if a restart would change the role of a server that neither Sentinel nor a cluster manages.
+
+use super::member::Member;
+use crate::config::Config;
+use crate::deployment::{is_same, wording};
+use crate::text::shown;
+
+/// Only the servers on this host are checked, since no command shows a server's file.
+pub(super) fn compare_with_files(members: &mut [Member]) {
+    for member in members {
+        let warning = difference(member);
+        member.report.warnings.extend(warning);
+    }
+}
+
+fn difference(member: &Member) -> Option<String> {
+    // The command line overrides the file, and the module has its own warning for that.
+    let mut notes = member.report.warnings.iter();
+    if notes.any(|line| wording::has_role_on_command_line(line)) {
+        return None;
+    }
+    let info = member.info.as_ref()?;
+    let config = Config::of(&member.server.node, info).filter(|config| config.faults.is_empty())?;
+    let place = config.last("replicaof").map(|line| config.place(line));
+    let place = place.unwrap_or_else(|| format!("in {}", shown(&config.path)));
+    match (info.primary(), config.primary()) {
+        (None, None) => None,
+        (Some(primary), Some(saved)) if is_same(&primary, &saved) => None,
+        (None, Some(saved)) => Some(format!(
+            "This server is a primary, but a restart would make it a replica of {saved}, which can leave no primary. \
+             Delete the replicaof line {place}."
+        )),
+        (Some(primary), saved) => Some(format!(
+            "This server is a replica of {primary}, but a restart would make it {}. Make replicaof {} {} the only \
+             such line {place}.",
+            saved.map_or("a second primary".to_owned(), |saved| format!(
+                "follow {saved}"
+            )),
+            primary.host,
+            primary.port
+        )),
+    }
+}

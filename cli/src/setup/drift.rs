@@ -1,0 +1,327 @@
+//! Warns of settings that a restart would change, because somebody has edited the file or sent `CONFIG SET`.
+//!
+//! Neither the file's time nor the server's counters show that, since our own steps change both. So this compares
+//! values. [`super::differences`] has the differences that are refused.
+
+use super::additions::{HEADING, STOCK};
+use super::differences::remedy;
+use super::instance::Running;
+use super::plan::Plan;
+use super::remove::{MODULES, loads_module};
+use crate::config::words::{Word, quote};
+use crate::config::{self, Config, Directive, Origin};
+use crate::reply::{bytes, field};
+use crate::text::shown;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The settings that are not compared here. To except one only in some plans, call [`Plan::cover`].
+const EXCEPTED: [&str; 13] = [
+    // These have checks of their own.
+    "dir",
+    "replicaof",
+    "requirepass",
+    // These lines are no settings.
+    "include",
+    "loadmodule",
+    "rename-command",
+    "user",
+    // Newer servers ignore these, and `CONFIG GET` does not list them.
+    "dynamic-hz",
+    "events-per-io-thread",
+    "io-threads-do-reads",
+    "list-max-ziplist-entries",
+    "list-max-ziplist-value",
+    "lua-replicate-commands",
+];
+
+/// The settings that are compared even without a line, because a return to the default can cause an outage. No command
+/// shows a default, so these are the ones that all supported servers share.
+const DEFAULTS: [(&str, &str); 23] = [
+    ("appendfsync", "everysec"),
+    ("bind", "* -::*"),
+    (
+        BUFFER_LIMITS,
+        "normal 0 0 0 replica 256mb 64mb 60 pubsub 32mb 8mb 60",
+    ),
+    ("client-query-buffer-limit", "1gb"),
+    ("cluster-announce-ip", ""),
+    ("cluster-node-timeout", "15000"),
+    ("cluster-replica-no-failover", "no"),
+    ("cluster-require-full-coverage", "yes"),
+    ("maxclients", "10000"),
+    ("maxmemory", "0"),
+    ("maxmemory-policy", "noeviction"),
+    ("min-replicas-to-write", "0"),
+    ("notify-keyspace-events", ""),
+    ("port", "6379"),
+    ("protected-mode", "yes"),
+    ("proto-max-bulk-len", "512mb"),
+    ("repl-timeout", "60"),
+    ("replica-announce-ip", ""),
+    ("replica-priority", "100"),
+    ("replica-read-only", "yes"),
+    ("save", "3600 1 300 100 60 10000"),
+    ("stop-writes-on-bgsave-error", "yes"),
+    ("tls-port", "0"),
+];
+
+/// A service manager's command line often overrides these, as Debian's does.
+const OF_THE_SERVICE: [&str; 4] = ["daemonize", "logfile", "pidfile", "supervised"];
+
+const BUFFER_LIMITS: &str = "client-output-buffer-limit";
+
+pub(super) fn check(config: &Config, running: &mut Running, plan: &mut Plan) {
+    name_new_modules(config, running, plan);
+    let mut lines: BTreeMap<String, Vec<&Directive>> = BTreeMap::new();
+    for (name, _) in DEFAULTS {
+        lines.insert(name.to_owned(), Vec::new());
+    }
+    for line in config.directives() {
+        if line.origin != Origin::AclFile && !EXCEPTED.contains(&line.name.as_str()) {
+            lines.entry(newer_name(&line.name)).or_default().push(line);
+        }
+    }
+    // `differences::check` has already warned if `CONFIG` is unavailable.
+    if running.settings.failure().is_some() {
+        return;
+    }
+    // Ask by name, since a pattern does not match hidden settings.
+    let names: Vec<&str> = lines.keys().map(String::as_str).collect();
+    let reply = match running.server.call(("CONFIG", "GET", names)) {
+        Ok(reply) => reply,
+        Err(failure) => return plan.skip("whether the server has the file's settings", failure),
+    };
+    for (name, lines) in &lines {
+        let may_be_overridden =
+            !running.knows_command_line && OF_THE_SERVICE.contains(&name.as_str());
+        if may_be_overridden || plan.covers(name) {
+            continue;
+        }
+        let warning = match field(&reply, name).and_then(bytes) {
+            Some(value) => change(config, running, name, lines, value),
+            // A module's settings are unknown until it is loaded.
+            None if name.contains('.') => None,
+            // An unknown option of the command line can belong to a wrapper.
+            None => lines.iter().find(|line| line.line.is_some()).map(|line| {
+                format!(
+                    "The server does not know the setting {name} {}, and may not start with it. Correct that line.",
+                    config.place(line)
+                )
+            }),
+        };
+        if let Some(warning) = warning {
+            plan.warn(warning);
+        }
+    }
+}
+
+fn name_new_modules(config: &Config, running: &Running, plan: &mut Plan) {
+    let is_ours = |line: &Directive| {
+        let mut names = MODULES.iter();
+        names.any(|name| loads_module(line, name, Some(running)))
+    };
+    let lines = config.all("loadmodule").filter(|line| !is_ours(line));
+    for path in lines.filter_map(|line| line.values.first().map(Word::path)) {
+        let mut loaded = running.modules.iter();
+        if !loaded.any(|(_, own)| own.file_name() == path.file_name()) {
+            plan.warn(format!(
+                "A restart would load the module {}, which the server does not have now. If that fails, the server \
+                 does not start.",
+                shown(path)
+            ));
+        }
+    }
+}
+
+/// Describes how a restart would change the setting `name` from its present `value`.
+fn change(
+    config: &Config,
+    running: &Running,
+    name: &str,
+    lines: &[&Directive],
+    value: &[u8],
+) -> Option<String> {
+    let present = String::from_utf8_lossy(value);
+    let text = |line: &&Directive| {
+        let words: Vec<_> = line.values.iter().map(Word::text).collect();
+        words.join(" ")
+    };
+    let mut saved: Vec<String> = lines.iter().map(text).collect();
+    if saved.is_empty() {
+        let (_, default) = DEFAULTS.iter().find(|(known, _)| *known == name)?;
+        saved.push((*default).to_owned());
+    }
+    // A cluster node reduces `databases` by itself.
+    let is_adjusted = name == "databases" && running.is_in_cluster();
+    let is_ours = lines
+        .last()
+        .is_some_and(|line| awaits_restart(config, running, line, &present));
+    if is_adjusted || is_ours || agree(name, &saved, &present) {
+        return None;
+    }
+    if is_secret(name) {
+        return Some(format!(
+            "A restart would change {name}, since the server differs from its configuration. To keep the present \
+             value, put the one that CONFIG GET shows into the file."
+        ));
+    }
+    let value = quote(value);
+    let source = if lines.is_empty() {
+        "its default"
+    } else {
+        "the configured"
+    };
+    let next = match name {
+        "save" | BUFFER_LIMITS => saved.join(" "),
+        _ => saved.last()?.clone(),
+    };
+    let line = format!("{name} {value}");
+    let step = match lines {
+        [_, _, ..] if name == "save" => format!("Replace all save lines by {line}."),
+        [.., last] => remedy(config, running, &last.name, &line),
+        [] => remedy(config, running, name, &line),
+    };
+    Some(format!(
+        "A restart would change {name} from {value} to {source} {}. Unless you want that: {step}",
+        quote(next.trim().as_bytes())
+    ))
+}
+
+/// Whether `setup` has appended this line, and the server has not been restarted since. A server that has the module
+/// and has been sent `CONFIG SET` may instead have been set back by hand.
+fn awaits_restart(config: &Config, running: &Running, line: &Directive, present: &str) -> bool {
+    let before = line
+        .line
+        .as_ref()
+        .and_then(|(index, span)| config.files.get(*index)?.bytes.get(..span.start));
+    let mut earlier = config::lines(before.unwrap_or_default());
+    STOCK.contains(&(line.name.as_str(), present))
+        && earlier.any(|line| line.trim_ascii() == HEADING.as_bytes())
+        && (!running.info.has_module() || running.info.field("cmdstat_config|set").is_empty())
+}
+
+fn is_secret(name: &str) -> bool {
+    let marks = ["pass", "auth", "secret", "token"];
+    marks.iter().any(|mark| name.contains(mark))
+}
+
+/// Of two lines with a setting's two names, the later one wins. So both must count as one setting.
+fn newer_name(name: &str) -> String {
+    match name {
+        "lua-time-limit" => "busy-reply-threshold".to_owned(),
+        _ => name.replace("-ziplist-", "-listpack-"),
+    }
+}
+
+/// Whether a server that has read the values `saved`, in this order, would show `present` in `CONFIG GET`.
+fn agree(name: &str, saved: &[String], present: &str) -> bool {
+    let last = saved.last().map_or("", String::as_str);
+    let (next, now) = (words(last), words(present));
+    let number = |words: &[String]| words.first()?.parse::<u64>().ok();
+    match name {
+        _ if is_secret(name) && !["yes", "no"].contains(&present) => last == present,
+        // The lines add up. An empty one clears the earlier ones, and so can an `include` between them.
+        "save" => {
+            let kept = saved.rsplit(String::is_empty).next().unwrap_or_default();
+            let mut tails = (0..kept.len().max(1)).filter_map(|start| kept.get(start..));
+            tails.any(|tail| words(&tail.join(" ")) == now)
+        }
+        BUFFER_LIMITS => {
+            let by_class = |text: &str| -> BTreeMap<String, Vec<String>> {
+                let words = words(&text.to_lowercase().replace("slave", "replica"));
+                let classes = words.chunks(4).filter_map(<[_]>::split_first);
+                classes
+                    .map(|(class, limits)| (class.clone(), limits.to_vec()))
+                    .collect()
+            };
+            by_class(&format!("{present} {}", saved.join(" "))) == by_class(present)
+        }
+        "notify-keyspace-events" => events(last) == events(present),
+        "shutdown-on-sigint" | "shutdown-on-sigterm" => {
+            BTreeSet::from_iter(next) == BTreeSet::from_iter(now)
+        }
+        // The server lowers this to fit its limit of open files.
+        "maxclients" => number(&now) <= number(&next),
+        "oom-score-adj" if next == ["relative"] => now == ["yes"],
+        _ => next == now,
+    }
+}
+
+/// Splits a value into lower-case words, with each number in one spelling and each size in bytes.
+fn words(value: &str) -> Vec<String> {
+    let plain = |word: &str| {
+        let digits = word.trim_end_matches(char::is_alphabetic);
+        let factor: u64 = match word.strip_prefix(digits)? {
+            "" | "b" => 1,
+            "k" => 1_000,
+            "kb" => 1 << 10,
+            "m" => 1_000_000,
+            "mb" => 1 << 20,
+            "g" => 1_000_000_000,
+            "gb" => 1 << 30,
+            _ => return None,
+        };
+        match digits.parse::<u64>() {
+            Ok(number) => Some(number.checked_mul(factor)?.to_string()),
+            Err(_) => Some(word.parse::<f64>().ok()?.to_string()),
+        }
+    };
+    let value = value.to_lowercase();
+    let words = value.split_whitespace();
+    words
+        .map(|word| plain(word).unwrap_or_else(|| word.to_owned()))
+        .collect()
+}
+
+/// The classes of keyspace events. The server abbreviates them to `A`, and some versions then omit the newer classes.
+fn events(flags: &str) -> BTreeSet<char> {
+    let flags = flags.replace('A', "g$lshzxetd");
+    flags
+        .chars()
+        .filter(|flag| "KEmg$lshzxet".contains(*flag))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_another_value_is_a_difference() {
+        let limits = "normal 0 0 0 slave 268435456 67108864 60";
+        // A bar separates the file's lines.
+        for (name, saved, same, other) in [
+            ("maxmemory", "1gb|4MB", "4194304", "4000000"),
+            ("maxmemory", "4m", "4000000", "4194304"),
+            ("maxmemory-clients", "10%", "10%", "10"),
+            ("unixsocketperm", "0770", "770", "700"),
+            ("loglevel", "Notice", "notice", "debug"),
+            (
+                "latency-tracking-info-percentiles",
+                "50.0 99.90",
+                "50 99.9",
+                "50",
+            ),
+            ("masterauth", "Hush", "Hush", "hush"),
+            ("save", "900 1|300 10", "900 1 300 10", "900 1"),
+            ("save", "900 1||300 10", "300 10", "900 1 300 10"),
+            ("save", "900 1|", "", "900 1"),
+            ("save", "900 1", "900 1", ""),
+            (
+                BUFFER_LIMITS,
+                "replica 1 1 1|Replica 256mb 64mb 60",
+                limits,
+                "slave 0 0 0",
+            ),
+            ("notify-keyspace-events", "Ex", "xE", "xK"),
+            ("notify-keyspace-events", "KEAn", "AKE", ""),
+            ("shutdown-on-sigterm", "now nosave", "nosave now", "now"),
+            ("maxclients", "10000", "4064", "20000"),
+            ("oom-score-adj", "relative", "yes", "no"),
+        ] {
+            let saved: Vec<String> = saved.split('|').map(str::to_owned).collect();
+            assert!(agree(name, &saved, same), "{name} {saved:?} {same}");
+            assert!(!agree(name, &saved, other), "{name} {saved:?} {other}");
+        }
+    }
+}
