@@ -431,7 +431,7 @@ def install(options, flavour, layout):
 
 
 def primary_without_persistence(options, flavour):
-    """Its restart would erase the replicas' data, so it hands over, and the files need new roles."""
+    """Its restart would erase the replicas' data, so it hands over, and all roles are saved."""
     with deployed(type("Replicated", (AsFound, Replicated), {}), flavour) as deployment:
         reader = Reader(options, deployment)
         old, *replicas = deployment.servers

@@ -138,7 +138,9 @@ def files_or_service_of_another_server(options, flavour):
         shell = HostShell(options.program, server)
         before = shell.config.read_text(), server.call("CONFIG", "GET", "save")
         command = runbook.command("operations.md", "own-files", [])
-        other_service = 'systemctl() { case $* in *MainPID*) echo 1 ;; *) echo /a.service ;; esac; }\n'
+        other_service = (
+            "systemctl() { case $* in *MainPID*) echo 1 ;; *) echo /a.service ;; esac; }\n"
+        )
         status, output = shell.run(other_service + command)
         assert (status, "does not run this server" in output) == (1, True), output
 

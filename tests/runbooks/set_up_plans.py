@@ -34,7 +34,9 @@ save 300 10"""
 
 
 def changes(output: str) -> list[str]:
-    return re.findall(r"(?m)^WARNING: (?:A restart would change|.* know the setting) ([\w.-]+)", output)
+    return re.findall(
+        r"(?m)^WARNING: (?:A restart would change|.* know the setting) ([\w.-]+)", output
+    )
 
 
 def changed_settings(options: argparse.Namespace, flavour: str) -> None:

@@ -30,7 +30,7 @@ pub(super) fn judge(shards: &[Shard], reports: &mut [Report]) {
         .iter()
         .map(|Shard(nodes)| nodes.iter().map(host_of).collect())
         .collect();
-    let present: Vec<&String> = hosts.iter().flat_map(|shard| shard.first()).collect();
+    let present: Vec<&String> = hosts.iter().filter_map(|shard| shard.first()).collect();
     let (Some((host, count)), Some(better)) = (busiest(&present), better_spread(&hosts)) else {
         return;
     };

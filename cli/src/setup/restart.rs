@@ -108,9 +108,9 @@ fn warn_of_slow_snapshot(config: &Config, running: &Running, plan: &mut Plan) {
     };
     let effect = if saves_at_term(config, running) {
         "A stop writes another, and a start can take as long. A stop that is cut short can lose the newest writes, and \
-         a start that is cut short never ends."
+         a start that is cut short can repeat for ever."
     } else {
-        "A start can take as long, and never ends if it is cut short."
+        "A start can take as long, and can repeat for ever if it is cut short."
     };
     let limits = match &running.unit {
         Some(unit) => format!(
