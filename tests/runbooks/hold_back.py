@@ -83,10 +83,11 @@ def restart(server):
     server.start_again()
 
 
-def sync_or_promotion_ends_the_hold(_options, flavour):
+def sync_or_promotion_ends_the_hold(options, flavour):
     with pair_without_primary(flavour) as (primary, replica):
         restart_held_back(replica)
         assert "This replica is held back" in replica.log()
+        assert "would change replica-priority" not in configure(options, replica, "remove")
         replica.call("LOCK.QUIET", "HOLDBACK", "OFF")
         restart(replica)
         assert_held_back(replica)
