@@ -38,7 +38,8 @@ pub(crate) struct HoldBack {
     /// The operator's `replica-priority`.
     priority: u32,
     saved_zero: SavedZero,
-    /// Whether a client has sent `CONFIG REWRITE` during the hold. In a transaction, it runs only at a later `EXEC`.
+    /// Whether a client has sent a `CONFIG REWRITE` that has not saved the 0 yet. In a transaction, it runs only at a
+    /// later `EXEC`.
     has_seen_rewrite: bool,
     filter: Filter,
 }
@@ -188,6 +189,8 @@ impl HoldBack {
         if self.held_until.is_some() {
             self.apply(ctx, 0);
         }
+        // A later 0 in the file is the operator's edit, unless another rewrite comes first.
+        self.has_seen_rewrite = false;
         let priority = self.priority;
         self.saved_zero = match outcome {
             Ok(()) => {

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import re
+from concurrent.futures import ThreadPoolExecutor
 
 from stops import Systemd
 from support import configure, deployed, has_data, is_primary, redis_lock, store_data
@@ -157,6 +158,13 @@ def the_operators_priority_stays(_options, flavour):
         replica.start_again()
         assert_free(replica, 0)
 
+        restart_held_back(replica)
+        replica.call("CONFIG", "REWRITE")
+        replica.add_line("replica-priority 0")
+        replica.call("REPLICAOF", "NO", "ONE")
+        assert_free(replica)
+        assert saved_priority(replica) == 0
+
 
 def a_rewrite_does_not_save_the_zero(_options, flavour):
     with pair_without_primary(flavour) as (primary, replica):
@@ -246,6 +254,21 @@ def sentinel_promotes_no_stale_replica(options, flavour):
 
         wait_until("the replica is the primary", is_promoted, interval=0.2)
         assert has_data(stale)
+
+
+def the_last_replica_stays_eligible(options, flavour):
+    """The other replica has crashed, so holding this one back would leave only staler data."""
+    with deployed(Monitored, flavour, timeout_s=30) as shard:
+        _, last, crashed = shard.servers
+        crashed.crash()
+        systemd = Systemd(options.program, None, shard, has_hook=True)
+        with ThreadPoolExecutor(1) as threads:
+            hook = threads.submit(systemd.run_hook, last)
+            wait_until("the hook waits", lambda: systemd.has_logged("too few other replicas"))
+            systemd.kill_hooks()
+            hook.result()
+        assert "cmdstat_lock.quiet" not in map(str.lower, last.info("commandstats"))
+        assert not note_of(last).exists()
 
 
 def the_hold_has_a_limit(flavour):

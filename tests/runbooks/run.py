@@ -133,6 +133,7 @@ def cases():
             for server in (oldest, redis, valkey)
         ),
         (advice.lax_cluster, redis),
+        (hold_back.the_last_replica_stays_eligible, redis),
         (advice.cluster_without_its_primary, redis),
         (loading.load_while_running, oldest),
         (loading.load_while_running, valkey),

@@ -337,7 +337,7 @@ fn a_replica_is_held_back_if_writes_go_on_without_it() {
     type Row = (&'static str, fn(&mut Case), bool, bool);
     let rows: [Row; 10] = [
         ("a spare replica", |_| {}, false, true),
-        ("the other is away, but may return first", Case::lose_replica, false, true),
+        ("the last replica", Case::lose_replica, false, false),
         ("writes are paused", |_| {}, true, false),
         ("they are paused, but it has no link", |case| case.own().is_linked = false, true, true),
         ("the primary is gone", |case| case.report.primary = None, false, false),

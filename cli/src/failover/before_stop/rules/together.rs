@@ -101,9 +101,11 @@ impl Report {
         let Role::Replica { state, .. } = self.role else {
             return false;
         };
-        // Without a spare replica, the shard accepts no write while this one is away.
-        let writes_go_on =
-            self.primary.is_some() && self.known > self.needed && !(is_pausing && state.is_linked);
+        // Writes stop when the last replica leaves. It has to stay eligible, since a replica that is already away may
+        // have crashed, and so be stale without being held back.
+        let writes_go_on = self.primary.is_some()
+            && self.linked_replicas() >= self.needed
+            && !(is_pausing && state.is_linked);
         // Stale data is better than the empty dataset of a restarted server without persistence.
         let may_have_only_copy = self.has_volatile_server && !self.is_volatile;
         matches!(self.layout, Layout::Sentinels(_)) && writes_go_on && !may_have_only_copy
