@@ -25,6 +25,7 @@ pub(crate) use state::{QuietTimes, Replicas};
 use super::clock::{clocks, monotonic_clock};
 use super::error::Error;
 use super::locks::Locks;
+use lock::failover::may_count_down;
 use lock::lease::Ttl;
 use module_api::Context;
 use settings::{has_needed_replicas, timing};
@@ -86,11 +87,12 @@ impl Locks {
             self.quiet.safe_file = None;
             self.restore_markers(ctx);
         }
-        if self.engine.quiet.is_suspended() && has_needed_replicas(ctx) {
-            self.engine.quiet.resume(monotonic_clock().as_millis());
-        }
         if self.review_replicas(ctx) {
             ctx.ask_replicas_to_acknowledge();
+        }
+        let now = clocks();
+        if may_count_down(self.engine.quiet, now) && has_needed_replicas(ctx) {
+            self.engine.quiet.resume(now.monotonic.as_millis());
         }
         if self.quiet.replicas != Replicas::Irrelevant {
             self.note_majority(ctx);

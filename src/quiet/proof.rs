@@ -20,9 +20,9 @@ impl Locks {
     pub(crate) fn on_promotion(&mut self, ctx: Context<'_>) {
         let now = clocks();
         let longest = self.engine.max_ttl.longest(now.monotonic.as_millis());
-        self.quiet.failover.promoted(timing(ctx, longest), now);
         self.quiet.report.promoted();
         self.begin_quiet(ctx, 0);
+        self.quiet.failover.promoted(timing(ctx, longest), now);
         if longest > 0 && ctx.is_in_cluster() {
             self.quiet.listens_to_cluster = true;
             ctx.listen_to_cluster::<Self>();

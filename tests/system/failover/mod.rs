@@ -11,6 +11,7 @@
 //! - `returns`: a primary loses its replicas and gets one back.
 //! - `costs`: the documented cost of routine events.
 //! - `freeze`: `WATCHDOG` on a primary that freezes briefly.
+//! - `stall`: a cluster's primary that reads old acknowledgements after a stall.
 //! - `migration`: a cluster moves a replica to another shard.
 //! - `settings`: compares the settings of the test deployments with their documentation.
 //! - `files`: which append-only files a server trusts at startup.
@@ -33,3 +34,4 @@ mod returns;
 mod settings;
 mod shards;
 mod site;
+mod stall;

@@ -87,7 +87,7 @@ impl Servers<2> {
     }
 }
 
-fn accepts_writes(server: &Server) -> bool {
+pub(super) fn accepts_writes(server: &Server) -> bool {
     server.call("DEL nothing").error_code() != Some("NOREPLICAS")
 }
 

@@ -4,6 +4,9 @@
 //! to grant locks, because the replicas may have followed another primary in the meantime. A replica that may have done
 //! so is a *stranger*. The primary resumes granting once it has a majority without counting strangers. If its majority
 //! depends on strangers, it first waits until any leases from another primary have expired.
+//!
+//! A stall hides a failover too. What the server reads afterwards may have waited in its sockets, so it needs
+//! acknowledgements of new writes, with or without a majority before the stall.
 
 use super::proof::Position;
 use super::rule::Rule;
@@ -57,15 +60,24 @@ pub struct Isolation {
     may_have_unseen_servers: bool,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 enum State {
     /// There is no contact with replicas to track. This is the state after a reset, until the server meets
     /// `min-replicas-to-write`. A cluster node, or one of only two servers, also returns here from `Connected` when it
     /// loses its replicas.
-    #[default]
-    Unconnected,
+    Unconnected {
+        /// When this primary was last seen running, to detect a stall. `None` until the first review after a start,
+        /// since loading the data is no stall.
+        ran_at: Option<Now>,
+    },
     Connected(Contact),
     Isolated(Break),
+}
+
+impl Default for State {
+    fn default() -> Self {
+        Self::Unconnected { ran_at: None }
+    }
 }
 
 /// A moment at which the primary met `min-replicas-to-write`, and the replication position that enough replicas had
@@ -78,9 +90,12 @@ struct Contact {
 
 #[derive(Clone, Copy, Debug)]
 struct Break {
-    last_contact: Contact,
+    /// What returning replicas are compared with. `None` if all are trusted: in a cluster, or if this primary has had
+    /// no majority yet, and so still has its quiet time ahead.
+    last_contact: Option<Contact>,
     quiet_ms: u64,
-    is_in_cluster: bool,
+    /// Whether the server has stalled during this break, or the break began with a stall.
+    has_stalled: bool,
     /// The number of sync requests from replicas that may have followed another primary. A replica that reconnects can
     /// be counted more than once.
     strangers: usize,
@@ -109,10 +124,18 @@ impl Isolation {
         now: Now,
     ) -> Option<Doubt> {
         self.saw_replicas(seen.acknowledged.len());
-        if let State::Connected(contact) = self.state
-            && self.may_be_replaced(contact, seen, now)
-        {
-            self.state = State::Isolated(Break::new(contact, seen, timing(), now));
+        let (contact, ran_at) = match self.state {
+            State::Unconnected { ran_at } => (None, ran_at),
+            State::Connected(contact) => (Some(contact), Some(contact.at)),
+            State::Isolated(_) => (None, None),
+        };
+        let has_stalled = ran_at.is_some_and(|at| is_stall(at, now)) && Rule::Stall.applies();
+        let has_lost_majority = contact.is_some()
+            && !seen.has_majority
+            && !seen.is_in_cluster
+            && Rule::LostMajority.applies();
+        if (has_stalled || has_lost_majority) && !self.is_one_of_two(seen) {
+            self.state = State::Isolated(Break::new(contact, has_stalled, seen, timing(), now));
         }
         if let State::Isolated(gap) = &mut self.state
             && let Some(doubt) = gap.review(seen, now)
@@ -129,7 +152,7 @@ impl Isolation {
                 acknowledged,
             })
         } else {
-            State::Unconnected
+            State::Unconnected { ran_at: Some(now) }
         };
         None
     }
@@ -138,16 +161,12 @@ impl Isolation {
         self.has_had_two_replicas |= count > 1;
     }
 
-    fn may_be_replaced(&self, contact: Contact, seen: &Replication, now: Now) -> bool {
-        // With only two servers, this primary cannot be replaced unnoticed: the promoted replica would have no replica
-        // of its own, so `min-replicas-to-write` would keep it from writing.
-        let is_one_of_two = seen.needed == 1
+    /// With only two servers, this primary cannot be replaced unnoticed: the promoted replica would have no replica of
+    /// its own, so `min-replicas-to-write` would keep it from writing.
+    fn is_one_of_two(&self, seen: &Replication) -> bool {
+        seen.needed == 1
             && !(self.has_had_two_replicas && Rule::ThirdServer.applies())
-            && !(self.may_have_unseen_servers && Rule::UnseenServer.applies());
-        let has_lost_majority =
-            !seen.has_majority && !seen.is_in_cluster && Rule::LostMajority.applies();
-        let has_stalled = seen.has_majority && is_stall(contact.at, now) && Rule::Stall.applies();
-        !is_one_of_two && (has_lost_majority || has_stalled)
+            && !(self.may_have_unseen_servers && Rule::UnseenServer.applies())
     }
 
     /// Records a replica's request to sync from position `from`, which is `None` if the request names none.
@@ -155,7 +174,7 @@ impl Isolation {
         let State::Isolated(gap) = &mut self.state else {
             return;
         };
-        if gap.is_in_cluster || from.is_some_and(|from| gap.has_followed_nobody_else(from, now)) {
+        if gap.has_followed_nobody_else(from, now) {
             gap.has_just_returned = true;
         } else {
             gap.strangers = gap.strangers.saturating_add(1);
@@ -164,8 +183,13 @@ impl Isolation {
 
     /// Resets the state after a start or promotion, when the other servers are still unknown.
     pub fn begin_as_primary(&mut self) {
-        self.state = State::Unconnected;
+        self.reset();
         self.may_have_unseen_servers = true;
+    }
+
+    /// Detects stalls from `now` on. Replicas can ask a promoted server to sync before its first review.
+    pub(super) fn promoted(&mut self, now: Now) {
+        self.state = State::Unconnected { ran_at: Some(now) };
     }
 
     /// Assumes from now on that the deployment has no servers unknown to this primary. Call it when an operator runs
@@ -177,7 +201,7 @@ impl Isolation {
     /// Drops any suspicion that this primary was replaced. Call it when the server stops being a primary that needs
     /// replicas, or when an operator tells it to resume granting.
     pub fn reset(&mut self) {
-        self.state = State::Unconnected;
+        self.state = State::default();
     }
 
     pub(super) fn is_in_doubt(&self) -> bool {
@@ -190,11 +214,17 @@ impl Isolation {
 }
 
 impl Break {
-    fn new(last_contact: Contact, seen: &Replication, timing: Timing, now: Now) -> Self {
+    fn new(
+        last_contact: Option<Contact>,
+        has_stalled: bool,
+        seen: &Replication,
+        timing: Timing,
+        now: Now,
+    ) -> Self {
         Self {
-            last_contact,
+            last_contact: last_contact.filter(|_| !seen.is_in_cluster),
             quiet_ms: with_drift(timing.quiet_ms),
-            is_in_cluster: seen.is_in_cluster,
+            has_stalled,
             strangers: 0,
             has_just_returned: false,
             marks: [seen.end.offset; 2],
@@ -205,7 +235,7 @@ impl Break {
 
     /// Whether to assume that a replica that reconnects at position `from` has not followed another primary meanwhile.
     ///
-    /// Three conditions must hold:
+    /// If there is a `last_contact`, three conditions must hold:
     ///
     /// - The replica reports this primary's replication id. Following another primary would have changed the id.
     /// - Its offset is at least the one acknowledged at the last contact. This catches a replica that got the old id
@@ -215,8 +245,13 @@ impl Break {
     ///
     /// A replica that returns in time from such a snapshot can still hide that another primary has renewed leases.
     /// This is a known limit, listed in `docs/reference/guarantees.md`.
-    fn has_followed_nobody_else(&self, from: Position, now: Now) -> bool {
-        let Contact { at, acknowledged } = self.last_contact;
+    fn has_followed_nobody_else(&self, from: Option<Position>, now: Now) -> bool {
+        let Some(Contact { at, acknowledged }) = self.last_contact else {
+            return true;
+        };
+        let Some(from) = from else {
+            return false;
+        };
         (from.id == acknowledged.id || !Rule::OwnHistory.applies())
             && (from.offset >= acknowledged.offset || !Rule::NoOldSnapshot.applies())
             && (elapsed_ms(at, now) < self.quiet_ms || !Rule::ShortBreak.applies())
@@ -226,6 +261,7 @@ impl Break {
     /// once the primary may grant again.
     fn review(&mut self, seen: &Replication, now: Now) -> Option<Doubt> {
         let has_stalled = is_stall(self.marked_at, now);
+        self.has_stalled |= has_stalled;
         if has_stalled || elapsed_ms(self.marked_at, now) >= MARK_EVERY_MS {
             let [_, newer] = self.marks;
             let older = if has_stalled { seen.end.offset } else { newer };
@@ -235,9 +271,12 @@ impl Break {
             self.safe_at = None;
         }
         // If only one replica is needed, and none of the returning replicas can have followed another primary, a sync
-        // request counts as an acknowledgement. That lets grants resume sooner.
-        let is_back =
-            mem::take(&mut self.has_just_returned) && seen.needed == 1 && self.strangers == 0;
+        // request counts as an acknowledgement. That lets grants resume sooner. After a stall it does not count, because
+        // the replica may have sent it before it left.
+        let is_back = mem::take(&mut self.has_just_returned)
+            && seen.needed == 1
+            && self.strangers == 0
+            && !(self.has_stalled && Rule::FreshRequest.applies());
         let are_enough = self.are_following(seen.needed.saturating_add(self.strangers), seen);
         if seen.has_majority && (is_back || are_enough) {
             return None;

@@ -129,8 +129,9 @@ impl Failover {
         self.has_synced = true;
     }
 
-    /// Records a promotion to primary.
+    /// Records a promotion to primary. Call it after [`Isolation::begin_as_primary`].
     pub fn promoted(&mut self, timing: Timing, now: Now) {
+        self.isolation.promoted(now);
         self.demotion = None;
         self.promotion = Some(Promotion {
             at: now,
@@ -224,6 +225,12 @@ impl Failover {
 /// while it was down.
 pub fn trusts_own_file(needed_replicas: u64, is_in_cluster: bool) -> bool {
     needed_replicas == 0 || is_in_cluster || !Rule::RestartedPrimary.applies()
+}
+
+/// Whether a primary that meets `min-replicas-to-write` may start the countdown of its quiet time. After a stall its
+/// replicas have to confirm it first, since they may be giving another primary the majority to grant locks.
+pub fn may_count_down(quiet: Quiet, now: Now) -> bool {
+    quiet.is_suspended() && !(quiet.is_unconfirmed(now) && Rule::FreshCountdown.applies())
 }
 
 impl Demotion {

@@ -26,6 +26,8 @@ pub(super) enum Rule {
     NoOldSnapshot,
     ShortBreak,
     FreshAcknowledgement,
+    FreshRequest,
+    FreshCountdown,
     WholeQuietTime,
     ThirdServer,
     UnseenServer,

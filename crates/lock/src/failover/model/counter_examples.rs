@@ -2,8 +2,9 @@
 //! disabled.
 
 use super::world::Step::{
-    self, Acquire, AcquireAndFollow, Cut, Disconnect, Fetch, Follow, Freeze, LateAcks, Present,
-    Promote, Recover, Release, Renew, Restart, Restore, Save, Sync, Thaw, Wait,
+    self, Acquire, AcquireAndFollow, AskFrozen, Cut, Disconnect, Fetch, Follow, Freeze, LateAcks,
+    LateRequests, Present, Promote, Recover, Release, Renew, Restart, Restore, Save, Sync, Thaw,
+    ThawAndCount, Wait,
 };
 use super::world::{LAG, Layout, QUIET, TTL};
 use crate::failover::rule::Rule;
@@ -12,9 +13,15 @@ pub(super) const THREE: Layout = Layout {
     servers: 3,
     clocks_ahead: [0; 5],
     unprotected: None,
+    is_cluster: false,
 };
 pub(super) const FIVE: Layout = Layout {
     servers: 5,
+    ..THREE
+};
+
+pub(super) const SHARD: Layout = Layout {
+    is_cluster: true,
     ..THREE
 };
 
@@ -32,7 +39,69 @@ pub(super) fn hand_over(old: usize, new: usize) -> Vec<Step> {
 type Example = (Rule, Layout, Vec<Step>);
 
 pub(super) fn all() -> Vec<Example> {
-    [of_proofs(), of_returns()].concat()
+    [of_proofs(), of_returns(), of_stalls()].concat()
+}
+
+/// Histories in which a primary is replaced while it is frozen, and wakes to messages that its replicas sent earlier.
+fn of_stalls() -> Vec<Example> {
+    let mut all = Vec::new();
+    let mut add = |rule, layout, parts: &[&[Step]]| all.push((rule, layout, parts.concat()));
+    let held = &[Acquire(0), Sync(1), Sync(2)];
+    let replaced = &[Promote(1), Follow(2, 1), Wait(5_000)];
+    let renewed = &[Renew(0), Wait(QUIET - 5_000), Acquire(1)];
+
+    // Server 0 must not renew the lease beyond the quiet time of server 1. It may wake with its majority, lose it in
+    // its first turn, or have lost it before the freeze. A cluster node has no other cause for doubt.
+    let lost = &[Cut(1), Cut(2), Wait(LAG + 1_000)];
+    for (before, thaw) in [(&[][..], Thaw(0)), (&[], ThawAndCount(0)), (lost, Thaw(0))] {
+        let woken = &[thaw, LateAcks(0)];
+        add(
+            Rule::Stall,
+            SHARD,
+            &[held, before, &[Freeze(0)], replaced, woken, renewed],
+        );
+    }
+
+    // The same with an old `PSYNC`, in a doubt that begins with the freeze, or began before it.
+    let asked = &[Freeze(0), AskFrozen(2)];
+    let woken = &[Thaw(0), LateRequests(0)];
+    add(
+        Rule::FreshRequest,
+        SHARD,
+        &[held, asked, replaced, woken, renewed],
+    );
+    add(
+        Rule::FreshRequest,
+        THREE,
+        &[held, asked, replaced, woken, renewed],
+    );
+    add(
+        Rule::FreshRequest,
+        THREE,
+        &[held, lost, asked, replaced, woken, renewed],
+    );
+
+    // Server 2 is promoted, and freezes before it has a replica. It must not take the old `PSYNC` of server 0 for its
+    // first majority: neither to renew the lease that it has inherited, nor to begin the countdown of its quiet time.
+    let promoted = &[Promote(2), Freeze(2), Follow(0, 2), AskFrozen(0)];
+    let replaced = &[
+        Promote(1),
+        Follow(0, 1),
+        Wait(5_000),
+        Thaw(2),
+        LateRequests(2),
+    ];
+    let renewed = &[Renew(2), Wait(QUIET - 5_000), Acquire(1)];
+    add(Rule::Stall, THREE, &[held, promoted, replaced, renewed]);
+    let returned = &[
+        Wait(QUIET),
+        Acquire(1),
+        Follow(0, 2),
+        Wait(2_000),
+        Acquire(2),
+    ];
+    add(Rule::FreshCountdown, THREE, &[promoted, replaced, returned]);
+    all
 }
 
 /// Histories in which server 1 replaces server 0, and server 0 then hears from a replica again.

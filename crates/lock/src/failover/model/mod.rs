@@ -8,7 +8,7 @@ mod counter_examples;
 mod world;
 
 use super::rule::{REMOVED, Rule};
-use counter_examples::{FIVE, THREE, hand_over};
+use counter_examples::{FIVE, SHARD, THREE, hand_over};
 use fastrand::Rng;
 use std::env;
 use world::{LAG, Layout, QUIET, Step, TTL, Violation, World};
@@ -24,7 +24,7 @@ fn run(layout: Layout, steps: &[Step]) -> Result<u64, Violation> {
 /// Generates one random step, or a short sequence that is common in practice.
 fn random_steps(random: &mut Rng, servers: usize) -> Vec<Step> {
     let (at, other) = (random.usize(..servers), random.usize(..servers));
-    let step = match random.u8(..31) {
+    let step = match random.u8(..37) {
         0 | 1 => return hand_over(other, at),
         2 | 3 => return vec![Step::Fetch(other), Step::Present(at)],
         4..=6 => return (0..servers).map(Step::Acquire).collect(),
@@ -51,9 +51,38 @@ fn random_steps(random: &mut Rng, servers: usize) -> Vec<Step> {
         26 => Step::LateAcks(at),
         27 => Step::Recover(at),
         28 | 29 => return (0..servers).map(Step::Renew).collect(),
+        30 => Step::ThawAndCount(at),
+        31 => Step::AskFrozen(at),
+        32 => Step::LateRequests(at),
+        33..=35 => return freeze_and_replace(random, servers),
         _ => Step::Present(at),
     };
     vec![step]
+}
+
+/// Generates a freeze in which a server is replaced. It wakes to old messages, and clients try both servers.
+fn freeze_and_replace(random: &mut Rng, servers: usize) -> Vec<Step> {
+    let (old, new) = (random.usize(..servers), random.usize(..servers));
+    let others = (0..servers).filter(|at| *at != old);
+    let mut steps = vec![Step::Freeze(old)];
+    steps.extend(
+        others
+            .clone()
+            .filter(|_| random.bool())
+            .map(Step::AskFrozen),
+    );
+    steps.push(Step::Promote(new));
+    steps.extend(others.map(|replica| Step::Follow(replica, new)));
+    let (frozen_ms, awake_ms) = (random.u64(LAG..TTL), random.u64(..=QUIET));
+    steps.extend([
+        Step::Wait(frozen_ms),
+        [Step::Thaw(old), Step::ThawAndCount(old)][random.usize(..2)],
+        [Step::LateAcks(old), Step::LateRequests(old)][random.usize(..2)],
+        Step::Renew(old),
+        Step::Wait(awake_ms),
+        Step::Acquire(new),
+    ]);
+    steps
 }
 
 /// Mutates a history: drops a few steps, inserts random ones, and sets the clocks of some servers ahead.
@@ -89,20 +118,24 @@ fn shrink(layout: Layout, steps: Vec<Step>) -> Vec<Step> {
 #[test]
 fn each_rule_prevents_a_violation() {
     for (rule, layout, steps) in counter_examples::all() {
-        assert!(run(layout, &steps).is_ok(), "with {rule:?}");
+        assert!(run(layout, &steps).is_ok(), "with {rule:?}: {steps:?}");
         let expected = match rule {
             Rule::Tokens => Violation::TokenFell,
             _ => Violation::TwoHolders,
         };
         REMOVED.set(Some(rule));
-        assert_eq!(run(layout, &steps), Err(expected), "without {rule:?}");
+        assert_eq!(
+            run(layout, &steps),
+            Err(expected),
+            "without {rule:?}: {steps:?}"
+        );
         REMOVED.set(None);
     }
 }
 
 #[test]
 fn planned_failovers_in_a_row_are_all_accepted() {
-    for layout in [THREE, FIVE] {
+    for layout in [THREE, FIVE, SHARD] {
         let mut steps = Vec::new();
         for (old, new) in [(0, 1), (1, 2), (2, 0)] {
             steps.extend([Step::Acquire(old), Step::Wait(200), Step::Promote(new)]);
@@ -161,6 +194,50 @@ fn a_primary_that_nobody_can_have_replaced_does_not_pause() {
     }
 }
 
+/// Whatever a primary had counted before or in its first turn, a stall costs no quiet time if its replicas stayed.
+#[test]
+fn a_stall_alone_pauses_renewals_only_until_the_next_acknowledgement() {
+    use Step::{Cut, Disconnect, Freeze, Sync, Thaw, ThawAndCount, Wait};
+    let lost = [Disconnect(1), Disconnect(2), Cut(1), Cut(2), Wait(LAG)];
+    for layout in [THREE, SHARD] {
+        for before in [&[][..], &lost] {
+            for thaw in [Thaw(0), ThawAndCount(0)] {
+                let stall = [Freeze(0), Wait(3_000), thaw, Sync(1), Sync(2)];
+                let steps = [before, &stall].concat();
+                let mut world = World::new(layout);
+                for step in &steps {
+                    assert_eq!(world.step(*step), Ok(()));
+                }
+                assert!(!world.renews(0), "{layout:?}: {steps:?}");
+                assert_eq!(world.step(Wait(100)), Ok(()));
+                assert!(world.renews(0), "{layout:?}: {steps:?}");
+                assert_eq!(world.step(Wait(5_000)), Ok(()));
+                assert!(!world.is_quiet(0), "{layout:?}: {steps:?}");
+            }
+        }
+    }
+}
+
+/// A replica's `PSYNC` is enough for a primary that has not stalled.
+#[test]
+fn without_a_stall_renewals_resume_with_the_first_replica() {
+    use Step::{Cut, Disconnect, Sync, Wait};
+    for layout in [THREE, SHARD] {
+        let mut world = World::new(layout);
+        for step in [
+            Disconnect(1),
+            Disconnect(2),
+            Cut(1),
+            Cut(2),
+            Wait(5_000),
+            Sync(1),
+        ] {
+            assert_eq!(world.step(step), Ok(()));
+        }
+        assert!(world.renews(0), "{layout:?}");
+    }
+}
+
 /// No random history leads to a falling token, or to two holders for longer than `MAX_CLOCK_OFFSET_MS`. About half of
 /// the histories are variations of the counter-examples, since a flaw in the rules is likely to resemble a known one.
 #[test]
@@ -177,6 +254,7 @@ fn random_histories_have_one_holder_and_rising_tokens() {
             steps.clear();
         }
         layout.servers = layout.servers.max(random.usize(1..=5));
+        layout.is_cluster |= random.u8(..4) == 0;
         vary(&mut random, &mut layout, &mut steps);
         match run(layout, &steps) {
             Ok(proofs) => accepted += proofs,

@@ -5,10 +5,10 @@
 
 use crate::failover::{
     Failover, MAX_CLOCK_OFFSET_MS, NewPrimary, OldPrimary, Position, Proof, Replication,
-    ReplicationId, Timing, trusts_own_file,
+    ReplicationId, Timing, may_count_down, trusts_own_file,
 };
 use crate::fence::{Fence, Token};
-use crate::quiet::Quiet;
+use crate::quiet::{Quiet, STALL_US};
 use crate::time::{MonotonicMillis, Now, UnixMicros};
 use std::mem;
 
@@ -25,6 +25,8 @@ pub(super) struct Layout {
     pub(super) clocks_ahead: [u64; 5],
     /// The index of a server that runs without `lock.max-ttl`, if any. `Acquire` steps on that server do nothing.
     pub(super) unprotected: Option<usize>,
+    /// Whether the servers are a shard of a cluster, whose `cluster-node-timeout` is `LAG`.
+    pub(super) is_cluster: bool,
 }
 
 /// An event in a history. The first field is the server's index, except in `Wait`.
@@ -46,8 +48,15 @@ pub(super) enum Step {
     Disconnect(usize),
     /// A primary receives acknowledgements from its replicas that were delayed in the network.
     LateAcks(usize),
+    /// A replica reconnects just as its primary freezes, so its `PSYNC` stays unread.
+    AskFrozen(usize),
+    /// A primary that has stalled reads the `PSYNC` requests of `AskFrozen`.
+    LateRequests(usize),
     Freeze(usize),
+    /// Resumes a frozen server, whose first turn of the cron does not count the replicas.
     Thaw(usize),
+    /// Resumes a frozen server, whose first turn of the cron counts the replicas.
+    ThawAndCount(usize),
     Save(usize),
     /// Restarts as a replica, from the last backup.
     Restore(usize),
@@ -108,7 +117,13 @@ struct Server {
     is_primary: bool,
     follows: Option<usize>,
     is_cut: bool,
-    is_frozen: bool,
+    frozen_at: Option<u64>,
+    /// After a stall, the replicas that this primary has heard from since. `None` once they are a majority.
+    heard_since_stall: Option<[bool; 5]>,
+    /// The position in each replica's unread `PSYNC`.
+    unread_requests: [Option<Position>; 5],
+    /// In a cluster, the configuration epoch of this primary, or of the one that this replica follows.
+    epoch: u64,
     data: Data,
     inherited: Data,
     backup: Data,
@@ -127,6 +142,12 @@ struct Server {
     failover: Failover,
     quiet: Quiet,
     fence: Fence,
+}
+
+impl Server {
+    fn is_frozen(&self) -> bool {
+        self.frozen_at.is_some()
+    }
 }
 
 pub(super) struct World {
@@ -162,6 +183,9 @@ impl World {
     }
 
     pub(super) fn step(&mut self, step: Step) -> Result<(), Violation> {
+        if self.layout.is_cluster && !self.is_possible_in_cluster(step) {
+            return Ok(());
+        }
         match step {
             Step::Wait(ms) => self.wait(ms),
             Step::Acquire(at) => self.acquire(at)?,
@@ -184,19 +208,41 @@ impl World {
             }
             Step::Disconnect(at) => self.disconnect(at),
             Step::LateAcks(at) => self.deliver_late_acks(at),
-            Step::Freeze(at) => self.servers[at].is_frozen = true,
-            Step::Thaw(at) => self.thaw(at),
+            Step::AskFrozen(at) => self.ask_frozen(at),
+            Step::LateRequests(at) => self.read_late_requests(at),
+            Step::Freeze(at) => {
+                self.servers[at].frozen_at.get_or_insert(self.time);
+            }
+            Step::Thaw(at) => self.thaw(at, false),
+            Step::ThawAndCount(at) => self.thaw(at, true),
             Step::Save(at) => self.servers[at].backup = self.servers[at].data,
             Step::Restore(at) => self.restore(at),
             Step::Restart(at) => {
                 self.restore(at);
                 self.begin_history(at);
+                self.count_replicas(at);
             }
             Step::Recover(at) => self.recover(at),
             Step::Fetch(at) => self.fetch(at),
             Step::Present(at) => self.present(at),
         }
         Ok(())
+    }
+
+    /// A cluster node keeps its role and epoch through a restart, and never follows a primary with an older epoch.
+    fn is_possible_in_cluster(&self, step: Step) -> bool {
+        match step {
+            Step::Follow(at, primary) | Step::AcquireAndFollow(at, primary) => {
+                let primary = &self.servers[primary];
+                primary.is_primary && primary.epoch >= self.servers[at].epoch
+            }
+            Step::Restore(at) => !self.servers[at].is_primary,
+            Step::Restart(at) => self.servers[at].is_primary,
+            // Assumption: a node that is cut off while it runs stops serving before it is replaced, because of
+            // `cluster-node-timeout`. After a stall, that timeout starts anew.
+            Step::LateAcks(at) => self.servers[at].heard_since_stall.is_some(),
+            _ => true,
+        }
     }
 
     fn wall_ms(&self, at: usize) -> u64 {
@@ -226,7 +272,7 @@ impl World {
 
     fn count_replicas(&mut self, at: usize) {
         let server = &mut self.servers[at];
-        if server.is_primary && !server.is_frozen {
+        if server.is_primary && !server.is_frozen() {
             let acks = server.acks.iter().flatten();
             let good = acks.filter(|ack| self.time - ack.time <= LAG).count();
             server.has_majority = good >= self.layout.servers / 2;
@@ -256,15 +302,50 @@ impl World {
         }
     }
 
-    /// Resumes a frozen server. If the module has detected a stall, its cron runs before the replicas are recounted, so
-    /// the failover code sees a stale count. If the freeze went unnoticed, they are recounted at once, because the
-    /// model already lets a count be `LAG` ms out of date.
-    fn thaw(&mut self, at: usize) {
-        self.servers[at].is_frozen = false;
-        if self.servers[at]
-            .quiet
-            .is_recovering_from_stall(self.now(at))
+    fn ask_frozen(&mut self, at: usize) {
+        let replica = &self.servers[at];
+        let from = replica.data.position();
+        if let Some(primary) = replica.follows
+            && self.servers[primary].frozen_at == Some(self.time)
         {
+            self.servers[at].is_connected = false;
+            self.servers[primary].unread_requests[at] = Some(from);
+        }
+    }
+
+    /// A primary counts a replica as soon as it has accepted its `PSYNC`, even if that replica has left since.
+    fn read_late_requests(&mut self, at: usize) {
+        let now = self.now(at);
+        for replica in 0..self.layout.servers {
+            let server = &mut self.servers[at];
+            if server.is_primary
+                && !server.is_frozen()
+                && server.heard_since_stall.is_some()
+                && let Some(from) = server.unread_requests[replica].take()
+            {
+                server.failover.isolation.asked_to_sync(Some(from), now);
+                server.acks[replica] = Some(Ack {
+                    time: self.time,
+                    offset: 0,
+                });
+                self.count_replicas(at);
+            }
+        }
+    }
+
+    /// Resumes a frozen server. After a stall, the failover code sees a stale count of replicas unless `counts_first`.
+    /// After a shorter freeze they are recounted at once, because the model already lets a count be `LAG` ms out of
+    /// date.
+    fn thaw(&mut self, at: usize, counts_first: bool) {
+        let server = &mut self.servers[at];
+        let frozen_ms = server.frozen_at.take().map_or(0, |since| self.time - since);
+        let has_stalled = server.is_primary && frozen_ms > STALL_US / 1_000;
+        if has_stalled {
+            server.heard_since_stall = Some([false; 5]);
+        } else {
+            server.unread_requests = Default::default();
+        }
+        if has_stalled && !counts_first {
             self.cron(at);
         } else {
             self.count_replicas(at);
@@ -288,7 +369,7 @@ impl World {
             acknowledged: server.acks.iter().flatten().map(|ack| ack.offset).collect(),
             needed: self.layout.servers / 2,
             has_majority: server.has_majority,
-            is_in_cluster: false,
+            is_in_cluster: self.layout.is_cluster,
         };
         server.quiet.doubt = server.failover.isolation.review(&seen, || timing, now);
         server.asks_replicas = server.quiet.doubt.is_some() && seen.has_enough_connections();
@@ -301,7 +382,7 @@ impl World {
             });
         }
         if server.has_majority {
-            if server.quiet.is_suspended() {
+            if may_count_down(server.quiet, now) {
                 server.quiet.resume(now.monotonic.as_millis());
             }
             server.failover.saw_majority(server.quiet, now);
@@ -309,11 +390,16 @@ impl World {
     }
 
     fn accepts_writes(&self, at: usize) -> bool {
-        self.servers[at].has_majority && !self.servers[at].is_frozen
+        self.servers[at].has_majority && !self.servers[at].is_frozen()
     }
 
     pub(super) fn is_quiet(&self, at: usize) -> bool {
         self.servers[at].quiet.left(self.now(at)) > 0
+    }
+
+    pub(super) fn renews(&self, at: usize) -> bool {
+        let server = &self.servers[at];
+        server.has_majority && !server.quiet.is_unconfirmed(self.now(at))
     }
 
     fn lock(&self, at: usize) -> Option<Token> {
@@ -359,13 +445,13 @@ impl World {
 
     /// Renews the holder's lease on server `at`, if that server accepts the renewal.
     ///
-    /// Assumption: no client renews while two primaries would both accept the renewal.
+    /// Assumption: no client renews while two primaries would both accept the renewal. That excuses no primary that has
+    /// stalled, and has not heard from its replicas since.
     fn renew(&mut self, at: usize) {
-        let renews = |at: &usize| {
-            let server = &self.servers[*at];
-            server.has_majority && !server.quiet.is_unconfirmed(self.now(*at))
-        };
-        if (0..self.layout.servers).filter(renews).eq([at])
+        let is_alone = (0..self.layout.servers)
+            .filter(|at| self.renews(*at))
+            .eq([at]);
+        if (is_alone || self.renews(at) && self.servers[at].heard_since_stall.is_some())
             && let Some(token) = self.held_token(at)
         {
             self.renewed_in = Some(self.servers[at].data.position().id);
@@ -383,7 +469,10 @@ impl World {
         if !self.servers[at].is_primary {
             self.begin_history(at);
             let (now, timing) = (self.now(at), self.timing());
-            self.servers[at].failover.promoted(timing, now);
+            let server = &mut self.servers[at];
+            server.failover.promoted(timing, now);
+            server.epoch = self.histories;
+            server.frozen_at = server.frozen_at.map(|_| self.time);
         }
     }
 
@@ -407,7 +496,9 @@ impl World {
         }
         let is_quiet = self.servers[at].quiet.left_without_doubt(self.now(at)) > 0;
         self.drop_replicas(at);
+        let epoch = self.servers[primary].epoch;
         let server = &mut self.servers[at];
+        server.epoch = epoch;
         if server.follows.replace(primary) != Some(primary) {
             server.is_connected = false;
             server.failover.demoted(OldPrimary {
@@ -422,6 +513,7 @@ impl World {
         server.is_cut = false;
         server.has_majority = false;
         server.last_contact = None;
+        server.heard_since_stall = None;
         server.asks_replicas = false;
         server.quiet = Quiet::default();
         self.sync(at);
@@ -430,6 +522,7 @@ impl World {
     /// Disconnects all replicas of server `at`.
     fn drop_replicas(&mut self, at: usize) {
         self.servers[at].acks = Default::default();
+        self.servers[at].unread_requests = Default::default();
         for replica in &mut self.servers {
             replica.is_connected &= replica.follows != Some(at);
         }
@@ -453,7 +546,7 @@ impl World {
             && source.last_contact.is_some_and(|contact| {
                 replica.data.offset >= contact.offset && self.time < contact.time + QUIET
             });
-        if replica.is_cut || replica.is_frozen || source.is_frozen || is_disguised {
+        if replica.is_cut || replica.is_frozen() || source.is_frozen() || is_disguised {
             return;
         }
         if !mem::replace(&mut replica.is_connected, true) {
@@ -465,11 +558,17 @@ impl World {
         replica.has_forgotten = !source.is_primary
             && (replica.has_forgotten || replica.data.history != source.data.history);
         replica.data = source.data;
+        replica.epoch = source.epoch;
         replica.failover.synced();
         if source.is_primary {
             source.acks[at] = Some(Ack {
                 time: self.time,
                 offset: source.data.offset,
+            });
+            source.unread_requests[at] = None;
+            source.heard_since_stall.take_if(|heard| {
+                heard[at] = true;
+                heard.iter().filter(|is_heard| **is_heard).count() >= self.layout.servers / 2
             });
             self.count_replicas(from);
         }
@@ -481,6 +580,7 @@ impl World {
         *server = Server {
             data: server.backup,
             backup: server.backup,
+            epoch: server.epoch,
             has_forgotten: server.has_forgotten || server.data.history != server.backup.history,
             ..Server::default()
         };
@@ -497,8 +597,13 @@ impl World {
         self.restore(at);
         self.servers[at].data = data;
         self.begin_history(at);
-        if !was_quiet && trusts_own_file(self.timing().needed_replicas, false) {
+        if !was_quiet && trusts_own_file(self.timing().needed_replicas, self.layout.is_cluster) {
             self.servers[at].quiet.end();
+        }
+        self.count_replicas(at);
+        // A cluster node does not serve right after its start, so its clock passes the tokens that it has forgotten.
+        if self.layout.is_cluster {
+            self.wait(CRON);
         }
     }
 
