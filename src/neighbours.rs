@@ -4,7 +4,8 @@
 //! not be blocked. Valkey 8 refuses the attempt, and Valkey 9 crashes. Nothing reveals which modules block, so any
 //! unknown one counts.
 
-use module_api::{Context, Value, call};
+use crate::doctor::NOTE;
+use module_api::{Context, Value, call, is_module_loaded};
 
 /// The modules that never block a client in a keyspace event: ours, and Valkey's script engine.
 const HARMLESS: [&[u8]; 3] = [b"lock", b"quorum", b"lua"];
@@ -35,9 +36,25 @@ pub(crate) fn unprotected_guards(ctx: Context<'_>) -> Option<String> {
     })
 }
 
+/// A warning for `LOCK.DOCTOR` beside valkey-search. That module postpones the writes of a script, and then waits for
+/// threads that it has suspended for a snapshot (valkey-search#1260). No version is known to be free of that.
+pub(crate) fn freezing_guards(ctx: Context<'_>) -> Option<String> {
+    (is_valkey_9_or_later(ctx) && is_module_loaded(c"search")).then(|| {
+        format!(
+            "{NOTE}Beside valkey-search, guarded writes of indexed keys can freeze this server for good during a \
+             snapshot, as can such writes in a transaction or a script. Do not use LOCK.GUARD to write keys that a \
+             search index covers."
+        )
+    })
+}
+
 fn may_block(ctx: Context<'_>) -> bool {
+    is_valkey_9_or_later(ctx) && has_unknown_module(ctx)
+}
+
+fn is_valkey_9_or_later(ctx: Context<'_>) -> bool {
     let version = ctx.info(c"server", c"valkey_version");
-    version.is_some_and(|version| !version.starts_with("8.")) && has_unknown_module(ctx)
+    version.is_some_and(|version| !version.starts_with("8."))
 }
 
 /// Asks `MODULE LIST`, or `INFO` if that is disabled or renamed. Returns true if both are.

@@ -2,7 +2,7 @@
 //! the advice that it gets, and runs them verbatim.
 
 /// Prefix of an informational line, which does not make the server unhealthy.
-pub(super) const NOTE: &str = "Note: ";
+pub(crate) const NOTE: &str = "Note: ";
 
 /// The advice for enabling the append-only file. The module cannot tell whether doing so is safe on this host, so the
 /// advice points to steps in the manual that check it first.

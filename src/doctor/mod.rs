@@ -8,10 +8,12 @@ pub(crate) mod replicated;
 mod restart;
 pub(crate) mod startup;
 
+pub(crate) use advice::NOTE;
+
 use super::clock::clocks;
 use super::locks::Locks;
 use super::{neighbours, outage};
-use advice::{AppendOnly, Facts, NOTE, Settings};
+use advice::{AppendOnly, Facts, Settings};
 use lock::time::Now;
 use module_api::Context;
 use startup::Startup;
@@ -43,6 +45,7 @@ pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
     let mut lines: Vec<String> = outage::describe(ctx, locks).into_iter().collect();
     lines.extend(replicated::missing_commands(ctx));
     lines.extend(neighbours::unprotected_guards(ctx));
+    lines.extend(neighbours::freezing_guards(ctx));
     lines.extend(advice::advice(&facts));
     lines.extend(locks.quiet_advice());
     lines.extend(locks.deprecated.missing_coordinator(ctx));

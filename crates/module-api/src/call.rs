@@ -2,9 +2,13 @@
 
 use super::api::{api, is_valkey};
 use super::context::Context;
+use super::filter::{Filter, Listener};
+use super::incoming::Incoming;
 use super::key::assert_closed;
 use super::string::OwnedStr;
+use errno::{Errno, set_errno};
 use redis_module::raw;
+use scopeguard::defer;
 use std::ffi::CStr;
 use std::io::{self, ErrorKind};
 
@@ -102,8 +106,28 @@ fn call_with(ctx: Context<'_>, command: &CStr, flags: [&[u8]; 2], words: &[&[u8]
 /// On Valkey the command is not run. It could expire a key, and another module that blocks the client in that keyspace
 /// event would crash the server. Redis hides the client from keyspace events, and has no dry run before 7.2.
 pub fn probe(ctx: Context<'_>, command: &CStr, flags: &CStr, words: &[&[u8]]) -> Value {
-    let mode: &[u8] = if is_valkey() { b"DE" } else { b"E" };
-    call_with(ctx, command, [flags.to_bytes(), mode], words)
+    let flags = flags.to_bytes();
+    if !is_valkey() {
+        return call_with(ctx, command, [flags, b"E"], words);
+    }
+    let mut filter = Filter::default();
+    if flags.contains(&b'S') {
+        filter.start::<ClearErrno>(ctx);
+    }
+    defer! { filter.stop(ctx) }
+    call_with(ctx, command, [flags, b"DE"], words)
+}
+
+/// Clears `errno` after the command filters of other modules, which run first because they were registered earlier.
+///
+/// Valkey 9.1 clears it before the filters, and again only if it runs the command. After a dry run with the flag `S`,
+/// it takes a leftover `errno` for a refusal, and crashes because there is no message.
+struct ClearErrno;
+
+impl Listener for ClearErrno {
+    fn on_command(_command: Incoming<'_>) {
+        set_errno(Errno(0));
+    }
 }
 
 /// Copies a reply.

@@ -41,6 +41,16 @@ impl Server {
         self.load_source("directory", include_str!("directory.c"));
     }
 
+    /// Loads a module whose command filter leaves `errno` set.
+    pub fn load_auditor(&self) {
+        self.load_source("auditor", include_str!("auditor.c"));
+    }
+
+    /// Loads a module that does nothing, under the name of valkey-search and of Redis' search module.
+    pub fn load_search(&self) {
+        self.load_source("search", include_str!("search.c"));
+    }
+
     fn load_source(&self, name: &str, source: &str) {
         let library = preload::build(self.dir(), name, source);
         let path = library.to_str().expect("a path of text");

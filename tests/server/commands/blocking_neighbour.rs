@@ -203,6 +203,21 @@ on_every_server! {
         assert_eq!(client.call("GET fired"), if needs_script(flavour) { "1" } else { "2" });
     }
 
+    /// A note, not a problem: the server is fine for whoever guards no indexed key.
+    fn the_doctor_warns_of_search_on_valkey_9(flavour) needs(own_config) {
+        let server = Server::start(flavour);
+        let warns = || {
+            let report = server.call("LOCK.DOCTOR");
+            report.items().iter().any(|line| line.as_text().starts_with("Note: Beside valkey-search"))
+        };
+        server.load_auditor();
+        assert!(!warns());
+        server.load_search();
+        assert_eq!(warns(), needs_script(flavour));
+        assert_eq!(server.call("MODULE UNLOAD search"), "OK");
+        assert!(!warns());
+    }
+
     fn a_server_without_other_modules_needs_no_script(flavour) needs(own_config) {
         for hidden in [["MODULE"], ["EVAL_RO"]] {
             let server = hiding(flavour, &hidden).start();

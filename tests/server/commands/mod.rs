@@ -3,6 +3,7 @@
 mod acquire;
 mod arguments;
 mod blocking_neighbour;
+mod filtering_neighbour;
 mod guard;
 mod guard_modules;
 mod metadata;

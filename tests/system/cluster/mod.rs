@@ -2,6 +2,7 @@
 
 mod guard;
 mod migration;
+mod probes;
 
 use testkit::{Flavour, Reply, Server, on_every_server, wait_until};
 
