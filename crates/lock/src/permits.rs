@@ -9,6 +9,10 @@ pub const MAX_PERMITS: u16 = 1_000;
 /// Writing this many permits takes about as long as one step of the engine's work budget.
 const PERMITS_PER_STEP: usize = 16;
 
+/// What each permit after the first adds to the cost of a renewal, in thousandths of a renewal. Renewing
+/// [`MAX_PERMITS`] takes about 200 times as long as renewing one.
+const THOUSANDTHS_PER_PERMIT: u64 = 199;
+
 /// A number of permits, from 1 to [`MAX_PERMITS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Permits(u16);
@@ -34,6 +38,11 @@ impl Permits {
     /// [`SLICE`](crate::engine::SLICE).
     pub(crate) fn extra_steps(self) -> usize {
         usize::from(self.0) / PERMITS_PER_STEP
+    }
+
+    /// How many renewals of one permit cost as much as `renewals` of these permits.
+    pub(crate) fn weigh(self, renewals: u64) -> u64 {
+        renewals + renewals * u64::from(self.0 - 1) * THOUSANDTHS_PER_PERMIT / 1_000
     }
 }
 

@@ -12,7 +12,8 @@ pub struct User {
     pub(super) places: Cell<usize>,
     /// The number of `WATCHDOG` leases, summed over this user's connections.
     pub(super) watches: Cell<usize>,
-    /// How many renewals the watchdog makes per 1,000 seconds for all of this user's leases together.
+    /// How many renewals the watchdog makes per 1,000 seconds for all of this user's leases together, weighted by
+    /// their permits.
     pub(super) renewals: Cell<u64>,
 }
 

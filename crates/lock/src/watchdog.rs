@@ -10,6 +10,7 @@
 use super::fence::Token;
 use super::lease::{Deadline, Ttl};
 use super::name::{Lock, LockName};
+use super::permits::Permits;
 use super::quiet::MaxTtl;
 use super::record::OwnerBuf;
 use super::refusal::Refusal;
@@ -35,6 +36,7 @@ pub struct Watch {
     /// cannot be watched.
     pub token: Token,
     pub ttl: Ttl,
+    permits: Permits,
     /// When the watch reaches `lock.watchdog-max-hold`, and renewals stop.
     pub until: MonotonicMillis,
     user: Rc<User>,
@@ -46,16 +48,22 @@ pub struct Watch {
 
 impl Watch {
     /// Creates an unscheduled watch. [`WatchTable::watch`] starts it.
-    pub fn new(owner: OwnerBuf, token: Token, ttl: Ttl, user: Rc<User>) -> Self {
+    pub fn new(owner: OwnerBuf, token: Token, ttl: Ttl, permits: Permits, user: Rc<User>) -> Self {
         Self {
             owner,
             token,
             ttl,
+            permits,
             user,
             until: MonotonicMillis(0),
             due: MonotonicMillis(0),
             is_retry: false,
         }
+    }
+
+    /// What this watch adds to its user's [`renewals`](User::renewals).
+    fn cost(&self) -> u64 {
+        self.permits.weigh(renewals(self.ttl))
     }
 
     /// Whether the lease may have expired because this renewal is late: an earlier attempt was refused, or the renewal
@@ -126,7 +134,7 @@ pub struct WatchLimits {
     pub per_client: u64,
     /// The maximum number of watches per ACL user.
     pub per_user: u64,
-    /// The maximum number of renewals per second for one ACL user.
+    /// The maximum number of renewals per second for one ACL user. A renewal of several permits counts as several.
     pub renewals_per_user: u64,
     /// The minimum TTL of a `WATCHDOG` request (`lock.watchdog-min-ttl`). The shorter a lease, the more often it has to
     /// be renewed.
@@ -174,7 +182,7 @@ impl WatchTable {
     }
 
     /// Fails if watching `locks` would take the connection or its user over the [`WatchLimits`]. Locks that the
-    /// connection already watches are not counted twice.
+    /// connection already watches are not counted twice. A share also needs [`check_share`](Self::check_share).
     pub fn check_room(
         &self,
         client: ClientId,
@@ -185,7 +193,7 @@ impl WatchTable {
         let (mut more, mut replaced) = (0, 0);
         for lock in locks {
             match self.latest(client, *lock) {
-                Some(watch) if watch.user.name() == user.name() => replaced += renewals(watch.ttl),
+                Some(watch) if watch.user.name() == user.name() => replaced += watch.cost(),
                 Some(_) => {}
                 None => more += 1,
             }
@@ -197,16 +205,35 @@ impl WatchTable {
         )
     }
 
-    /// Fails if adding `more` watches with this TTL would violate the [`WatchLimits`].
+    /// Fails if watching a share would take the user over `lock.max-renewals-per-user`. `token` is that of the share,
+    /// if it exists already. The connection's watches on other shares of the lock go on, and so make no room.
+    pub fn check_share(
+        &self,
+        client: ClientId,
+        user: &User,
+        ttl: Ttl,
+        permits: Permits,
+        lock: Lock<'_>,
+        token: Option<Token>,
+    ) -> Result<(), Refusal> {
+        let replaced = token
+            .and_then(|token| self.watches.get(&(lock.into(), token, client)))
+            .filter(|watch| watch.user.name() == user.name())
+            .map_or(0, Watch::cost);
+        self.check_rate(user, permits.weigh(renewals(ttl)).saturating_sub(replaced))
+    }
+
+    /// Fails if adding `more` watches with this TTL and these permits would violate the [`WatchLimits`].
     pub fn check_limits(
         &self,
         client: ClientId,
         user: &User,
         ttl: Ttl,
+        permits: Permits,
         more: usize,
     ) -> Result<(), Refusal> {
         self.check_counts(client, user, ttl, more)?;
-        self.check_rate(user, renewals(ttl) * more as u64)
+        self.check_rate(user, permits.weigh(renewals(ttl)) * more as u64)
     }
 
     /// The connection's watch on `lock`. If it has several, returns the one with the highest token.
@@ -275,7 +302,7 @@ impl WatchTable {
             .or_default()
             .insert((key.0.clone(), watch.token));
         watch.user.watches.update(|watches| watches + 1);
-        watch.user.renewals.update(|sum| sum + renewals(watch.ttl));
+        watch.user.renewals.update(|sum| sum + watch.cost());
         self.due.insert((watch.due, key.clone()));
         self.watches.insert(key, watch);
     }
@@ -372,7 +399,7 @@ impl WatchTable {
             return;
         };
         watch.user.watches.update(|watches| watches - 1);
-        watch.user.renewals.update(|sum| sum - renewals(watch.ttl));
+        watch.user.renewals.update(|sum| sum - watch.cost());
         let (lock, token, client) = key.clone();
         if let Some(holds) = self.clients.get_mut(&client) {
             holds.remove(&(lock, token));
@@ -414,12 +441,12 @@ impl WatchTable {
             return Some((key.0, watch, end));
         }
         self.due.remove(&(watch.due, key.clone()));
-        let ttl = max_ttl.clamp(watch.ttl);
+        let before = watch.cost();
+        watch.ttl = max_ttl.clamp(watch.ttl);
         watch
             .user
             .renewals
-            .update(|sum| sum + renewals(ttl) - renewals(watch.ttl));
-        watch.ttl = ttl;
+            .update(|sum| sum + watch.cost() - before);
         let as_due = watch.clone();
         watch.due = next_due(watch.ttl, now);
         watch.is_retry = false;
@@ -450,7 +477,13 @@ mod tests {
     fn watch(ttl: i64) -> Watch {
         let owner = Owner::new(b"o").expect("in range");
         let ttl = Ttl::from_millis(ttl).expect("in range");
-        Watch::new(owner.into(), token(), ttl, Users::default().named(b"u"))
+        Watch::new(
+            owner.into(),
+            token(),
+            ttl,
+            Permits::ONE,
+            Users::default().named(b"u"),
+        )
     }
 
     fn table(max_hold_ms: u64) -> WatchTable {
@@ -504,7 +537,7 @@ mod tests {
         let outcome = |token: u64, deadline: i64| {
             let state = LockState::Shared(Shares {
                 own: Some(Share {
-                    permits: crate::permits::Permits::ONE,
+                    permits: Permits::ONE,
                     token: Token::new(token),
                     deadline: Deadline(deadline),
                     is_repeated: false,
@@ -576,6 +609,43 @@ mod tests {
         table.abandon_all();
         table.forget_gone(10);
         assert_eq!(room(&table, 4, 10, 2), Ok(()));
+    }
+
+    #[test]
+    fn the_default_limit_admits_500_of_the_largest_shares_and_gets_them_back() {
+        let mut table = table(10_000);
+        let (user, client) = (Users::default().named(b"u"), ClientId(1));
+        let permits = Permits::new(1_000).expect("in range");
+        let share = |token| Watch {
+            token: Token::new(token).expect("in range"),
+            permits,
+            user: Rc::clone(&user),
+            ..watch(3_000)
+        };
+        let check = |table: &WatchTable, token| {
+            table.check_share(
+                client,
+                &user,
+                Ttl::clamped(3_000),
+                permits,
+                lock(1).as_lock(),
+                token,
+            )
+        };
+        for token in 1..=500 {
+            assert_eq!(check(&table, None), Ok(()), "{token}");
+            table.watch(lock(1), client, share(token), MonotonicMillis(0));
+        }
+        assert!(check(&table, None).is_err());
+        assert_eq!(check(&table, Token::new(7)), Ok(()));
+
+        let before = user.renewals.get();
+        let mut max_ttl = MaxTtl::default();
+        max_ttl.set(1_500, MonotonicMillis(0));
+        while table.take_due(MonotonicMillis(1_000), max_ttl).is_some() {}
+        assert_eq!(user.renewals.get(), 2 * before);
+        table.client_gone(client, 500);
+        assert_eq!(user.renewals.get(), 0);
     }
 
     #[test]

@@ -39,6 +39,42 @@ on_every_server! {
         assert_eq!(client.call("LOCK.RENEW a o 3000 WATCHDOG"), 1);
     }
 
+    /// With these leases, one permit costs 0.01 renewals a second, and 1,000 permits cost just under 2.
+    fn permits_count_towards_the_renewals_by_their_cost(flavour) {
+        let server = Server::start(flavour);
+        assert_eq!(server.call("CONFIG SET lock.max-renewals-per-user 3"), "OK");
+        let refused = Reply::Error("ERR too many WATCHDOG leases (lock.max-renewals-per-user reached)".to_owned());
+        let take = |key: &str, owner: &str, options: &str| format!("LOCK.ACQUIRE {key} {owner} 300000 LIMIT 3000 {options}");
+        let mut client = server.raw();
+
+        // This waiter is within the limit when it arrives, but no longer when its turn comes.
+        assert!(client.call("LOCK.ACQUIRE busy x 300000").as_int() > 0);
+        let mut waiter = server.raw();
+        waiter.send(take("busy", "w", "PERMITS 1000 WATCHDOG BLOCK 0"));
+        server.wait_for_blocked(1);
+        let first = take("k", "a", "PERMITS 1000 WATCHDOG REQID r");
+        let token = client.call(&first).as_int();
+        assert_eq!(client.call(take("busy", "b", "PERMITS 1000 WATCHDOG BLOCK 0")), refused);
+        assert_eq!(client.call("LOCK.RELEASE busy x"), 1);
+        assert_eq!(waiter.read(), refused);
+
+        for key in ["k", "other"] {
+            assert_eq!(client.call(take(key, "b", "PERMITS 1000 WATCHDOG")), refused, "{key}");
+            assert!(client.call(take(key, "b", "PERMITS 1000")).as_int() > 0);
+            assert_eq!(client.call(format!("LOCK.RENEW {key} b 300000 WATCHDOG")), refused, "{key}");
+        }
+        // Single permits fill the rest, although the connection already watches this lock.
+        let admitted = (0..200).take_while(|owner| client.call(take("k", &owner.to_string(), "WATCHDOG")) != refused);
+        assert_eq!(admitted.count(), 100);
+        // A watch that is only replaced needs no room.
+        assert_eq!(client.call(&first), token);
+        assert_eq!(client.call("LOCK.RENEW k a 300000 WATCHDOG"), 1);
+
+        assert_eq!(client.call("LOCK.RELEASE k a"), 1);
+        assert_eq!(client.call("LOCK.RENEW k b 300000 WATCHDOG"), 1);
+        assert_eq!(client.call("LOCK.RENEW other b 300000 WATCHDOG"), refused);
+    }
+
     fn the_memory_of_requests_follows_its_setting_and_maxmemory(flavour) {
         const CYCLES: &str = "for id = 1, 3000 do redis.call('LOCK.ACQUIRE', KEYS[1], 'o', 100000, 'REQID', id) \
                               redis.call('LOCK.RELEASE', KEYS[1], 'o') end";

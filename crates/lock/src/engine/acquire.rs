@@ -56,11 +56,8 @@ impl<C: Client> Engine<C> {
         if request.is_out_of_memory && (rank.is_none() || asked.mode.permits().are_several()) {
             decision = self.without_memory(lock, request, decision)?;
         }
-        if let Acquired::Reentered(token, _) | Acquired::Repeated(token, _) = &decision
-            && request.watch
-        {
-            self.watches
-                .check_watchers(lock, *token, caller.client_id())?;
+        if request.watch {
+            self.check_watched_hold(lock, &asked, &decision, caller)?;
         }
         let quiet_ms = self.quiet.left(now);
         let token = match decision {
@@ -120,7 +117,14 @@ impl<C: Client> Engine<C> {
                 .note(lock, owner, Subject::Acquire(id), recorded, monotonic);
         }
         if request.watch {
-            self.watch(lock, owner, token, asked.ttl, now, caller);
+            self.watch(
+                lock,
+                owner,
+                token,
+                (asked.ttl, asked.mode.permits()),
+                now,
+                caller,
+            );
         }
         Ok(Outcome::Granted(token))
     }
@@ -137,6 +141,27 @@ impl<C: Client> Engine<C> {
             self.check_confirmed(now)?;
         }
         Ok(())
+    }
+
+    /// Checks the `WATCHDOG` limits that depend on which hold the request gets.
+    fn check_watched_hold(
+        &mut self,
+        lock: Lock<'_>,
+        asked: &Acquire<'_>,
+        decision: &Acquired,
+        caller: &impl Caller<Client = C>,
+    ) -> Result<(), Refusal> {
+        let held = match *decision {
+            Acquired::Reentered(token, _) | Acquired::Repeated(token, _) => Some(token),
+            Acquired::Granted(..) | Acquired::Busy => None,
+            _ => return Ok(()),
+        };
+        if asked.mode.is_shared() {
+            self.check_watched_share(lock, held, asked.ttl, asked.mode.permits(), caller)?;
+        }
+        held.map_or(Ok(()), |token| {
+            self.watches.check_watchers(lock, token, caller.client_id())
+        })
     }
 
     /// Looks up the request's id among recent acquires. Returns the token if the original request was granted, or fails
@@ -219,7 +244,14 @@ impl<C: Client> Engine<C> {
             keys.grant(*lock, asked.owner, None, token, &write);
             keys.notify(*lock, LockEvent::Acquired);
             if request.watch {
-                self.watch(*lock, asked.owner, token, asked.ttl, now, caller);
+                self.watch(
+                    *lock,
+                    asked.owner,
+                    token,
+                    (asked.ttl, asked.mode.permits()),
+                    now,
+                    caller,
+                );
             }
         }
         Ok(Outcome::Granted(token))

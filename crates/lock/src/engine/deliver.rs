@@ -52,7 +52,7 @@ impl<C: Client> Engine<C> {
         if waiter.watch {
             for lock in &granted.locks {
                 let (owner, user) = (waiter.owner.clone(), Rc::clone(&waiter.user));
-                let watch = Watch::new(owner, token, waiter.ttl, user);
+                let watch = Watch::new(owner, token, waiter.ttl, waiter.mode.permits(), user);
                 self.watches
                     .watch(lock.clone(), waiter.client_id, watch, monotonic);
             }

@@ -160,8 +160,9 @@ impl<C: Client> Engine<C> {
             return Err(Refusal::NotPermitted);
         }
         if waiter.watch {
+            let (client, permits) = (waiter.client_id, waiter.mode.permits());
             self.watches
-                .check_limits(waiter.client_id, &waiter.user, waiter.ttl, waiter.places)?;
+                .check_limits(client, &waiter.user, waiter.ttl, permits, waiter.places)?;
         }
         Ok(())
     }

@@ -182,18 +182,32 @@ impl<C: Client> Engine<C> {
             .check_room(caller.client_id(), &user, ttl, locks)
     }
 
+    /// Checks the caller's limit on renewals again, once it is known that the watch is for a share, and for which one.
+    fn check_watched_share(
+        &mut self,
+        lock: Lock<'_>,
+        token: Option<Token>,
+        ttl: Ttl,
+        permits: Permits,
+        caller: &impl Caller<Client = C>,
+    ) -> Result<(), Refusal> {
+        let user = caller.with_user(|name| self.users.named(name));
+        self.watches
+            .check_share(caller.client_id(), &user, ttl, permits, lock, token)
+    }
+
     /// Starts the watchdog's renewals of a lease, and ties them to the caller's connection.
     fn watch(
         &mut self,
         lock: Lock<'_>,
         owner: Owner<'_>,
         token: Token,
-        ttl: Ttl,
+        (ttl, permits): (Ttl, Permits),
         now: Now,
         caller: &impl Caller<Client = C>,
     ) {
         let user = caller.with_user(|name| self.users.named(name));
-        let watch = Watch::new(owner.into(), token, ttl, user);
+        let watch = Watch::new(owner.into(), token, ttl, permits, user);
         let monotonic = now.monotonic.as_millis();
         self.watches
             .watch(lock.into(), caller.client_id(), watch, monotonic);

@@ -5,6 +5,7 @@ use crate::fence::Token;
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::lease::Deadline;
 use crate::name::Lock;
+use crate::permits::Permits;
 use crate::queue::Client;
 use crate::refusal::Refusal;
 use crate::rules::{self, Done, Renewed, Requester};
@@ -60,7 +61,12 @@ impl<C: Client> Engine<C> {
             // token to tell this hold from a later one of the same owner.
             Renewed::Until(None, _) if lease.watch => Err(Refusal::WatchWithoutToken),
             Renewed::Until(token, deadline) => {
+                let mut permits = Permits::ONE;
                 if let Some(token) = token.filter(|_| lease.watch) {
+                    if state.is_shared() {
+                        permits = state.own_permits();
+                        self.check_watched_share(lock, Some(token), lease.ttl, permits, caller)?;
+                    }
                     self.watches
                         .check_watchers(lock, token, caller.client_id())?;
                 }
@@ -72,7 +78,7 @@ impl<C: Client> Engine<C> {
                 keys.notify(lock, LockEvent::Renewed);
                 self.lease_changed(keys, lock, token, Some(deadline), now);
                 if let Some(token) = token.filter(|_| lease.watch) {
-                    self.watch(lock, lease.owner, token, lease.ttl, now, caller);
+                    self.watch(lock, lease.owner, token, (lease.ttl, permits), now, caller);
                 }
                 Ok(Done::Yes)
             }

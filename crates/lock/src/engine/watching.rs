@@ -182,7 +182,8 @@ mod tests {
             Token::MIN,
             &Write::Share(deadline, Permits::ONE),
         );
-        let watch = Watch::new(owner.into(), Token::MIN, ttl, engine.users.named(b"u"));
+        let user = engine.users.named(b"u");
+        let watch = Watch::new(owner.into(), Token::MIN, ttl, Permits::ONE, user);
         engine.watches.limits.max_hold_ms = u64::MAX;
         (engine.watches).watch(LOCK.into(), ClientId(1), watch, MonotonicMillis(0));
         engine.quiet.heartbeat(true, at(0));
