@@ -1,5 +1,5 @@
-//! Commands beside a module whose command filter leaves `errno` set. Valkey 9.1 takes that for the failure of a dry run,
-//! and crashes on its missing message.
+//! Commands beside a module whose command filter leaves `errno` set. Valkey 9.1 takes that for the failure of a dry
+//! run, and crashes on its missing message.
 
 use testkit::guarding::guard;
 use testkit::waiters::LONG;

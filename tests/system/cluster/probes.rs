@@ -8,8 +8,8 @@ use testkit::{Flavour, Server, on_every_server, wait_until};
 
 const TTL: i64 = 3_000;
 
-/// Has the watchdog renew a lock on each of two shards, one of them in a slot that is moving. Then runs `refuse` on each
-/// node, and asserts that renewals stop once it refuses writes with `code`.
+/// Has the watchdog renew a lock on each of two shards, one of them in a slot that is moving. Then runs `refuse` on
+/// each node, and asserts that renewals stop once it refuses writes with `code`.
 fn renewals_stop(flavour: Flavour, code: &str, refuse: impl Fn(&Server)) {
     let (first, second) = two_nodes(flavour);
     let (first_id, second_id) = (first.call("CLUSTER MYID"), second.call("CLUSTER MYID"));

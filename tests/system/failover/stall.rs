@@ -16,8 +16,8 @@ fn offset(server: &Server) -> u64 {
     server.info_number("replication", "master_repl_offset")
 }
 
-/// Runs `before` on a primary that holds a lock, and stalls it until it finds no replica in its first turn. Asserts that
-/// it renews the lock on no old acknowledgement, and again on a new one.
+/// Runs `before` on a primary that holds a lock, and stalls it until it finds no replica in its first turn. Asserts
+/// that it renews the lock on no old acknowledgement, and again on a new one.
 fn renews_only_on_new_acknowledgements(flavour: Flavour, before: impl Fn(&Server)) {
     let node = build(flavour, LONG)
         .config("min-replicas-max-lag", "1")

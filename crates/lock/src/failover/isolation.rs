@@ -271,8 +271,8 @@ impl Break {
             self.safe_at = None;
         }
         // If only one replica is needed, and none of the returning replicas can have followed another primary, a sync
-        // request counts as an acknowledgement. That lets grants resume sooner. After a stall it does not count, because
-        // the replica may have sent it before it left.
+        // request counts as an acknowledgement. That lets grants resume sooner. After a stall it does not count,
+        // because the replica may have sent it before it left.
         let is_back = mem::take(&mut self.has_just_returned)
             && seen.needed == 1
             && self.strangers == 0
