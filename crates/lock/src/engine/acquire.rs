@@ -117,14 +117,8 @@ impl<C: Client> Engine<C> {
                 .note(lock, owner, Subject::Acquire(id), recorded, monotonic);
         }
         if request.watch {
-            self.watch(
-                lock,
-                owner,
-                token,
-                (asked.ttl, asked.mode.permits()),
-                now,
-                caller,
-            );
+            let lease = (asked.ttl, asked.mode.permits());
+            self.watch(lock, owner, token, lease, now, caller);
         }
         Ok(Outcome::Granted(token))
     }
@@ -244,14 +238,8 @@ impl<C: Client> Engine<C> {
             keys.grant(*lock, asked.owner, None, token, &write);
             keys.notify(*lock, LockEvent::Acquired);
             if request.watch {
-                self.watch(
-                    *lock,
-                    asked.owner,
-                    token,
-                    (asked.ttl, asked.mode.permits()),
-                    now,
-                    caller,
-                );
+                let lease = (asked.ttl, asked.mode.permits());
+                self.watch(*lock, asked.owner, token, lease, now, caller);
             }
         }
         Ok(Outcome::Granted(token))
