@@ -6,13 +6,16 @@ import kotlinx.coroutines.withContext
 
 suspend fun <T> RedisLock.hold(work: suspend (LockHandle) -> T): T {
     val asked = acquireAsync()
-    try {
-        val held = asked.await()
-        return work(held).also { held.token() } // token() throws if the lock was lost.
-    } finally {
-        // The grant may have arrived together with a cancellation.
-        if (!asked.cancel(false) && !asked.isCompletedExceptionally) {
-            withContext(NonCancellable) { asked.join().releaseAsync().await() }
+    val result = runCatching { work(asked.await()) }
+    // The grant may have arrived together with a cancellation.
+    if (!asked.cancel(false) && !asked.isCompletedExceptionally) {
+        val held = asked.join()
+        try {
+            val wasHeld = withContext(NonCancellable) { held.releaseAsync().await() }
+            if (!wasHeld) held.token() // This throws LockException.Lost, with the cause.
+        } catch (failure: Exception) {
+            result.exceptionOrNull()?.addSuppressed(failure) ?: throw failure
         }
     }
+    return result.getOrThrow()
 }

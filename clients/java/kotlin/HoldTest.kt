@@ -1,5 +1,8 @@
-import io.github.redislock.*
+package io.github.redislock
+
+import hold
 import io.github.redislock.testing.MemoryServer
+import io.lettuce.core.RedisClient
 import kotlinx.coroutines.*
 import kotlinx.coroutines.future.await
 import org.junit.jupiter.api.Assertions.*
@@ -68,11 +71,60 @@ class HoldTest {
     }
 
     @Test
+    fun aRealServerGrantsAndReleases() = onRealServer { real, lock ->
+        assertEquals(":1", runBlocking { lock.hold { real.call("EXISTS k") } })
+        assertEquals(":0", real.call("EXISTS k"))
+    }
+
+    @Test
+    fun aLossThatOnlyTheReleaseFindsIsThrown() = onRealServer { real, lock ->
+        assertThrows(LockException.Lost::class.java) { runBlocking { lock.hold { real.call("DEL k") } } }
+    }
+
+    @Test
+    fun aFailureOfTheWorkCarriesTheLoss() = onRealServer { real, lock ->
+        val failure = runBlocking {
+            runCatching {
+                lock.hold {
+                    real.call("DEL k")
+                    throw ArithmeticException()
+                }
+            }.exceptionOrNull()
+        }
+        assertInstanceOf(ArithmeticException::class.java, failure)
+        assertInstanceOf(LockException.Lost::class.java, failure!!.suppressed.single())
+    }
+
+    @Test
+    fun cancelledWorkReleasesOnARealServer() = onRealServer { real, lock ->
+        runBlocking {
+            val started = CompletableDeferred<Unit>()
+            val job = launch {
+                lock.hold {
+                    started.complete(Unit)
+                    awaitCancellation()
+                }
+            }
+            started.await()
+            job.cancelAndJoin()
+        }
+        assertEquals(":0", real.call("EXISTS k"))
+    }
+
+    @Test
     fun theAnnotationRefusesASuspendFunction() {
         val failure = assertThrows(RuntimeException::class.java) {
             AnnotationConfigApplicationContext(WithLockAutoConfiguration::class.java, Suspends::class.java)
         }
         assertTrue("Suspends.sell: a suspend function" in failure.message!!, failure.message)
+    }
+
+    private fun onRealServer(test: (ServerProcess, RedisLock) -> Unit) {
+        ServerProcess().use { real ->
+            RedisClient.create("redis://${ServerProcess.HOST}:${real.port}").use { client ->
+                RedisLocks(LettuceConnector(client.connect(), client::connectPubSub)).use { test(real, it.get("k")) }
+            }
+        }
     }
 
     /** Cancels a coroutine that has been granted the lock, but has not been resumed yet. */
