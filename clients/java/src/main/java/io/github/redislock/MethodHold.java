@@ -2,6 +2,8 @@ package io.github.redislock;
 
 import io.github.redislock.internal.api.annotation.LockedMethod;
 import io.github.redislock.internal.lease.Lease;
+import io.github.redislock.internal.protocol.Errors;
+import io.github.redislock.internal.runtime.Log;
 import io.github.redislock.internal.transport.Caller;
 
 import org.aopalliance.intercept.MethodInvocation;
@@ -26,23 +28,34 @@ final class MethodHold {
      */
     private final Map<String, Lease> leases = new LinkedHashMap<>();
 
+    /**
+     * Whether a writing transaction has committed under this hold. An exception would then make a
+     * retry store the work twice, so a loss or a failed release is only reported.
+     */
+    private volatile boolean isCommitted;
+
     private MethodHold(RedisLocks locks, Lock lock, List<String> keys) {
         this.lock = lock;
         keys.forEach(key -> leases.put(key, locks.threads.get().byKey.get(key).lease()));
     }
 
+    /** Returns null if the lock is busy and the method is to be skipped. */
     static MethodHold acquire(RedisLocks locks, LockedMethod method, Object... arguments) {
         List<String> keys = method.keys(arguments);
         String name = keys.size() == 1 ? keys.get(0) : keys.toString();
         try {
             if (keys.size() == 1) {
                 RedisLock lock =
-                        locks.get(keys.get(0), method.options()).withPermits(method.permits());
+                        locks.get(keys.get(0), method.options())
+                                .withPermits(method.permits())
+                                .skippingIfBusy(method.skipsIfBusy());
                 if (lock.enterInterruptibly(method.waitNanos())) {
                     return new MethodHold(locks, lock, keys);
                 }
             } else {
-                RedisMultiLock lock = locks.getMultiLock(keys, method.options());
+                RedisMultiLock lock =
+                        locks.getMultiLock(keys, method.options())
+                                .skippingIfBusy(method.skipsIfBusy());
                 if (lock.enterInterruptibly(method.waitNanos())) {
                     return new MethodHold(locks, lock, keys);
                 }
@@ -52,6 +65,9 @@ final class MethodHold {
             // throw an unchecked exception.
             Thread.currentThread().interrupt();
             throw new LockException("interrupted while waiting for the lock " + name, interrupted);
+        }
+        if (method.skipsIfBusy()) {
+            return null;
         }
         throw new LockException.Busy(name);
     }
@@ -69,14 +85,16 @@ final class MethodHold {
 
     /**
      * Invokes the method while {@link CurrentLock} refers to this hold. Throws if the lock was lost
-     * by the time the method returns.
+     * by the time the method returns, unless the method's writing transaction has committed.
      */
     Object proceed(MethodInvocation call) throws Throwable {
         MethodHold outer = CURRENT.get();
         CURRENT.set(this);
         try {
             Object result = call.proceed();
-            requireHeld();
+            if (!isCommitted) {
+                requireHeld();
+            }
             return result;
         } finally {
             if (outer == null) {
@@ -91,6 +109,10 @@ final class MethodHold {
         leases.values().forEach(Lease::requireHeld);
     }
 
+    void markCommitted() {
+        isCommitted = true;
+    }
+
     Map<String, Long> tokens() {
         requireHeld();
         Map<String, Long> tokens = new LinkedHashMap<>();
@@ -99,6 +121,23 @@ final class MethodHold {
     }
 
     void release() {
+        try {
+            unlock();
+        } catch (RuntimeException failure) {
+            if (!isCommitted) {
+                throw failure;
+            }
+            // The lease itself logs a loss, and tells the listeners.
+            if (!(failure instanceof LockException.Lost)) {
+                Log.warn(
+                        String.join(", ", leases.keySet()),
+                        "was not released after the commit",
+                        Errors.describe(failure));
+            }
+        }
+    }
+
+    private void unlock() {
         if (thread.equals(Thread.currentThread())) {
             lock.unlock();
         } else {

@@ -126,6 +126,10 @@ public final class RedisLock implements Lock {
         return new RedisLock(locks, key, options, settings.following(Protocol.FOREVER));
     }
 
+    RedisLock skippingIfBusy(boolean skips) {
+        return new RedisLock(locks, key, options, settings.skippingIfBusy(skips));
+    }
+
     /**
      * Waits until this thread holds the lock.
      *

@@ -63,6 +63,10 @@ public final class RedisMultiLock implements Lock {
         return new RedisMultiLock(locks, keys, options, settings.withFailoverTimeout(timeout));
     }
 
+    RedisMultiLock skippingIfBusy(boolean skips) {
+        return new RedisMultiLock(locks, keys, options, settings.skippingIfBusy(skips));
+    }
+
     /** Waits until this thread holds all keys. It fails as {@link RedisLock#lock()} does. */
     @Override
     public void lock() {

@@ -20,13 +20,27 @@ final class Transactions {
                 && TransactionSynchronizationManager.isSynchronizationActive();
     }
 
-    /** Makes the transaction roll back if a key is lost by the time of its commit. */
+    /**
+     * Makes the transaction roll back if a key is lost by the time of its commit, and tells the
+     * hold once a writing transaction has committed.
+     */
     static void checkBeforeCommit(MethodHold hold) {
         TransactionSynchronizationManager.registerSynchronization(
                 new TransactionSynchronization() {
+                    private boolean isWriting;
+
                     @Override
                     public void beforeCommit(boolean readOnly) {
                         hold.requireHeld();
+                        isWriting = !readOnly;
+                    }
+
+                    // Spring skips afterCommit if an earlier synchronization throws there.
+                    @Override
+                    public void afterCompletion(int status) {
+                        if (isWriting && status == STATUS_COMMITTED) {
+                            hold.markCommitted();
+                        }
                     }
                 });
     }

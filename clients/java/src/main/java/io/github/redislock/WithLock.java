@@ -33,9 +33,17 @@ public @interface WithLock {
 
     /**
      * How long a call waits before it throws {@link LockException.Busy}, such as {@code "5s"},
-     * {@code "PT5S"} or a property. {@code "0"} asks once. By default there is no limit.
+     * {@code "PT5S"} or a property. {@code "0"} asks once. By default there is no limit, unless
+     * {@link #skipIfBusy()} is set.
      */
     String waitAtMost() default "";
+
+    /**
+     * Whether a call returns without running the method if its lock is busy, instead of throwing
+     * {@link LockException.Busy}. The method must return nothing. Without {@link #waitAtMost()} the
+     * call asks once. An outage still throws, as does a {@code Busy} from inside the method.
+     */
+    boolean skipIfBusy() default false;
 
     /**
      * The length of the {@linkplain LockOptions#ttl() lease}, in the same format as {@link

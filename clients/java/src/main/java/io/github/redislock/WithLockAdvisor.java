@@ -1,8 +1,11 @@
 package io.github.redislock;
 
+import io.github.redislock.internal.api.annotation.EarlyBeans;
 import io.github.redislock.internal.api.annotation.LockedMethod;
 import io.github.redislock.internal.api.annotation.LockedMethods;
+import io.github.redislock.internal.api.annotation.OpenInView;
 import io.github.redislock.internal.api.annotation.Prerequisites;
+import io.github.redislock.internal.api.annotation.Proxies;
 
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
@@ -57,6 +60,7 @@ final class WithLockAdvisor extends DefaultPointcutAdvisor
      */
     @Override
     public void afterSingletonsInstantiated() {
+        boolean isUsed = false;
         for (String name : beans.getBeanNamesForType(Object.class, true, false)) {
             Class<?> type =
                     beans.containsSingleton(name) && !beans.isFactoryBean(name)
@@ -64,12 +68,18 @@ final class WithLockAdvisor extends DefaultPointcutAdvisor
                             : beans.getType(name, false);
             if (type != null) {
                 for (LockedMethod method : methods.of(type).values()) {
+                    isUsed = true;
                     Prerequisites.require(beans, method);
                     // This dependency makes Spring close RedisLocks only after it has destroyed the
                     // annotated bean and the beans that depend on it.
                     beans.registerDependentBean(locks(method).getBeanName(), name);
                 }
+                Proxies.require(beans, name, type, methods);
             }
+        }
+        beans.getBean(EarlyBeans.NAME, EarlyBeans.class).requireProxies(methods);
+        if (isUsed) {
+            OpenInView.warnIfPresent(beans);
         }
     }
 
@@ -77,6 +87,9 @@ final class WithLockAdvisor extends DefaultPointcutAdvisor
         LockedMethod method = methods.find(call.getMethod(), call.getThis().getClass());
         MethodHold hold =
                 MethodHold.acquire(locks(method).getBeanInstance(), method, call.getArguments());
+        if (hold == null) {
+            return null;
+        }
         Object result;
         try {
             result = hold.proceed(call);
@@ -125,9 +138,9 @@ final class WithLockAdvisor extends DefaultPointcutAdvisor
     }
 
     /**
-     * Makes a lost lock roll back the transaction that the annotated method itself began. This
-     * advisor runs inside that transaction, because the transaction advisor has the same order and
-     * is registered earlier.
+     * Makes a lost lock roll back the transaction that the annotated method itself began, and notes
+     * that transaction's commit. This advisor runs inside that transaction, because the transaction
+     * advisor has the same order and is registered earlier.
      */
     static final class CommitCheck extends DefaultPointcutAdvisor implements BeanFactoryAware {
         CommitCheck() {

@@ -1,5 +1,8 @@
 package io.github.redislock;
 
+import io.github.redislock.internal.api.annotation.ClassProxies;
+import io.github.redislock.internal.api.annotation.EarlyBeans;
+
 import org.springframework.aop.config.AopConfigUtils;
 import org.springframework.aop.framework.autoproxy.AbstractAdvisorAutoProxyCreator;
 import org.springframework.beans.factory.config.BeanDefinition;
@@ -36,6 +39,12 @@ public class WithLockAutoConfiguration {
         return new WithLockAdvisor.CommitCheck();
     }
 
+    @Bean(name = EarlyBeans.NAME, autowireCandidate = false)
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    static EarlyBeans withLockEarlyBeans() {
+        return new EarlyBeans();
+    }
+
     /**
      * Registers an auto-proxy creator if there is none, as in test slices or with {@code
      * spring.aop.auto=false}. An existing creator is kept, because a second one would apply the
@@ -50,6 +59,7 @@ public class WithLockAutoConfiguration {
             if (creators.length == 0) {
                 AopConfigUtils.registerAutoProxyCreatorIfNecessary((BeanDefinitionRegistry) beans);
             }
+            ClassProxies.request(beans);
         };
     }
 }

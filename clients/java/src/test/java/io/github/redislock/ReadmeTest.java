@@ -100,6 +100,6 @@ class ReadmeTest {
     }
 
     static String springBlock(int number) throws Exception {
-        return Files.readString(Path.of("SPRING.md")).split("```(java\n)?")[2 * number + 1];
+        return Files.readString(Path.of("SPRING.md")).split("```java\n")[number + 1].split("```")[0];
     }
 }

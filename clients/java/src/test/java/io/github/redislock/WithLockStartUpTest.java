@@ -20,6 +20,7 @@ import org.springframework.aop.framework.autoproxy.DefaultAdvisorAutoProxyCreato
 import org.springframework.aop.support.AopUtils;
 import org.springframework.aop.support.NameMatchMethodPointcutAdvisor;
 import org.springframework.beans.factory.DisposableBean;
+import org.springframework.beans.factory.InitializingBean;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.beans.factory.support.RootBeanDefinition;
@@ -40,6 +41,7 @@ import org.springframework.transaction.annotation.Transactional;
 import reactor.core.publisher.Mono;
 
 import java.io.File;
+import java.lang.annotation.Repeatable;
 import java.lang.annotation.Retention;
 import java.lang.annotation.RetentionPolicy;
 import java.lang.reflect.Proxy;
@@ -285,6 +287,110 @@ class WithLockStartUpTest {
         public void sell() {}
     }
 
+    @Refused("remove skipIfBusy")
+    static class SkipsAResult {
+        @WithLock(value = "k", skipIfBusy = true)
+        public int sell() {
+            return 0;
+        }
+    }
+
+    @Retention(RetentionPolicy.RUNTIME)
+    @WithLock("account")
+    @interface AccountLock {}
+
+    @Retention(RetentionPolicy.RUNTIME)
+    @Repeatable(OrderLocks.class)
+    @WithLock("order")
+    @interface OrderLock {}
+
+    @Retention(RetentionPolicy.RUNTIME)
+    @interface OrderLocks {
+        OrderLock[] value();
+    }
+
+    @Retention(RetentionPolicy.RUNTIME)
+    @AccountLock
+    @OrderLock
+    @interface BothLocks {}
+
+    @Retention(RetentionPolicy.RUNTIME)
+    @interface Locks {
+        WithLock[] value();
+    }
+
+    @Refused("list all keys in one")
+    static class TwoComposed {
+        @AccountLock
+        @OrderLock
+        public void sell() {}
+    }
+
+    @Refused("list all keys in one")
+    static class ComposedOfTwo {
+        @BothLocks
+        public void sell() {}
+    }
+
+    @Refused("list all keys in one")
+    static class SharesWhatAnotherLocks {
+        @WithLock(value = "account", shared = true)
+        @AccountLock
+        public void sell() {}
+    }
+
+    @Refused("list all keys in one")
+    static class Repeated {
+        @OrderLock
+        @OrderLock
+        public void sell() {}
+    }
+
+    @Refused("list all keys in one")
+    static class Nested {
+        @Locks({@WithLock("a"), @WithLock("b")})
+        public void sell() {}
+    }
+
+    interface SellsByAccount {
+        @AccountLock
+        void sell();
+    }
+
+    interface SellsByOrder {
+        @OrderLock
+        void sell();
+    }
+
+    @Refused("list all keys in one")
+    static class TwoInterfaces implements SellsByAccount, SellsByOrder {
+        @Override
+        public void sell() {}
+    }
+
+    @AccountLock
+    static class OnClass {}
+
+    static class OnSuperclass extends OnClass {}
+
+    @OrderLock
+    @OrderLock
+    interface RepeatedOnInterface {}
+
+    static class OnInterface implements RepeatedOnInterface {}
+
+    static class Initializes implements InitializingBean {
+        @Override
+        @WithLock("k")
+        public void afterPropertiesSet() {}
+    }
+
+    static class Disposes implements DisposableBean {
+        @Override
+        @WithLock("k")
+        public void destroy() {}
+    }
+
     @EnableAutoConfiguration(
             excludeName = "org.springframework.boot.autoconfigure.jdbc.DataSourceAutoConfiguration")
     static class Application {}
@@ -335,6 +441,20 @@ class WithLockStartUpTest {
                         own, type.getName() + ".sell: ", type.getAnnotation(Refused.class).value());
             }
         }
+    }
+
+    @ParameterizedTest
+    @ValueSource(classes = {OnClass.class, OnSuperclass.class, OnInterface.class})
+    void anAnnotationOnAClassIsRefused(Class<?> type) {
+        context.register(WithLockAutoConfiguration.class, type);
+        assertFails(context, "@WithLock on " + type.getName(), "to the methods");
+    }
+
+    @ParameterizedTest
+    @ValueSource(classes = {Initializes.class, Disposes.class})
+    void aLifecycleCallbackIsRefused(Class<?> type) {
+        context.register(WithLockAutoConfiguration.class, type);
+        assertFails(context, "@WithLock on " + type.getName(), "an init or destroy method");
     }
 
     @Test

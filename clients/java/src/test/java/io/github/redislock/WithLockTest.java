@@ -285,6 +285,28 @@ class WithLockTest {
     }
 
     @Test
+    void aRetryDoesNotRepeatACallThatHasCommitted() {
+        stock.sellWithSpringRetry(() -> afterCommit(() -> server.revoke("stock:a")));
+        assertEquals(1, sales());
+    }
+
+    @Test
+    void aLossAfterAnInnerCommitRollsBackOnlyTheCallersTransaction() {
+        assertThrows(
+                LockException.Lost.class,
+                () ->
+                        inTransaction(
+                                () -> {
+                                    stock.sellApart(
+                                            "a", () -> afterCommit(() -> server.revoke("stock:a")));
+                                    database.update("INSERT INTO sales VALUES (2)");
+                                    look();
+                                }));
+        assertEquals(List.of(List.of()), seen);
+        assertEquals(1, sales());
+    }
+
+    @Test
     void aLossIsReportedWithoutATransactionAndToANestedCall() {
         assertThrows(
                 LockException.Lost.class, () -> stock.look("a", () -> server.revoke("stock:a")));

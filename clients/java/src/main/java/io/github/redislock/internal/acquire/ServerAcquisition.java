@@ -138,6 +138,11 @@ final class ServerAcquisition extends Acquisition {
         onAnswer();
         if (reply instanceof Protocol.Granted granted) {
             onGranted(grant(granted, sent), sent);
+        } else if (isLast && hasAskedToQueue && settings.skipsIfBusy()) {
+            // QUEUE 0 has given up the place. A plain request reveals a quiet time, which would
+            // otherwise drop the caller's work without a warning.
+            hasAskedToQueue = false;
+            startOver();
         } else if (isLast) {
             // Only QUEUE 0 keeps a late copy of an unanswered request from getting the lock.
             needsWithdrawal &= !hasAskedToQueue;
@@ -162,7 +167,10 @@ final class ServerAcquisition extends Acquisition {
         if (failure == null) {
             session.quietTime.end();
         } else if (isLast && Errors.code(failure).equals("QUIET")) {
-            boolean isJob = settings.hasMinimumHold() || settings.failoverTimeout() > 0;
+            boolean isJob =
+                    settings.hasMinimumHold()
+                            || settings.failoverTimeout() > 0
+                            || settings.skipsIfBusy();
             if (session.quietTime.begin() || isJob) {
                 Log.warn(key.name(), "is free but was not granted", Errors.describe(failure));
             }

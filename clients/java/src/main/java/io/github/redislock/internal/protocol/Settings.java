@@ -15,6 +15,7 @@ import java.util.concurrent.TimeUnit;
  * @param followsMaxTtl whether the package may ask for less than the lease, and renew it, where the
  *     server allows no more
  * @param maxTtl the most that the package asks for, as far as it knows the server's limit
+ * @param skipsIfBusy whether the caller drops its work without an error if the lock is busy
  */
 public record Settings(
         Duration lease,
@@ -26,7 +27,8 @@ public record Settings(
         long maximumHold,
         long failoverTimeout,
         boolean followsMaxTtl,
-        long maxTtl) {
+        long maxTtl,
+        boolean skipsIfBusy) {
     public Settings {
         requirePermits(permits, limit);
         Objects.requireNonNull(minimumHold, "holdAtLeast must be a Duration, not null");
@@ -71,7 +73,8 @@ public record Settings(
                 Protocol.FOREVER,
                 0,
                 false,
-                Protocol.FOREVER);
+                Protocol.FOREVER,
+                false);
     }
 
     /** Returns the nanoseconds that a request asks for. */
@@ -108,7 +111,8 @@ public record Settings(
                 maximumHold,
                 failoverTimeout,
                 false,
-                maxTtl);
+                maxTtl,
+                skipsIfBusy);
     }
 
     public Settings withPermits(int count) {
@@ -122,7 +126,8 @@ public record Settings(
                 maximumHold,
                 failoverTimeout,
                 followsMaxTtl,
-                maxTtl);
+                maxTtl,
+                skipsIfBusy);
     }
 
     public Settings withMinimumHold(Duration time) {
@@ -136,7 +141,8 @@ public record Settings(
                 maximumHold,
                 failoverTimeout,
                 followsMaxTtl,
-                maxTtl);
+                maxTtl,
+                skipsIfBusy);
     }
 
     public Settings withMaximumHold(Duration time) {
@@ -150,7 +156,8 @@ public record Settings(
                 Protocol.nanos(time),
                 failoverTimeout,
                 followsMaxTtl,
-                maxTtl);
+                maxTtl,
+                skipsIfBusy);
     }
 
     public Settings withFailoverTimeout(Duration timeout) {
@@ -172,7 +179,23 @@ public record Settings(
                 maximumHold,
                 nanos,
                 followsMaxTtl,
-                maxTtl);
+                maxTtl,
+                skipsIfBusy);
+    }
+
+    public Settings skippingIfBusy(boolean skips) {
+        return new Settings(
+                lease,
+                keep,
+                limit,
+                permits,
+                isFixed,
+                minimumHold,
+                maximumHold,
+                failoverTimeout,
+                followsMaxTtl,
+                maxTtl,
+                skips);
     }
 
     /** Lets the lock follow the server's limit, which is known to be no more than the given one. */
@@ -187,6 +210,7 @@ public record Settings(
                 maximumHold,
                 failoverTimeout,
                 true,
-                newMaxTtl);
+                newMaxTtl,
+                skipsIfBusy);
     }
 }

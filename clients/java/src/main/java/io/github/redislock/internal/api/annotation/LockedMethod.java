@@ -32,13 +32,18 @@ public final class LockedMethod {
     private final LockOptions options;
     private final int permits;
     private final long waitNanos;
+    private final boolean skipsIfBusy;
     private final boolean returnsFuture;
 
     LockedMethod(
-            Class<?> type, Method method, WithLock annotation, UnaryOperator<String> properties) {
+            Class<?> type,
+            Method method,
+            List<Declaration> declarations,
+            UnaryOperator<String> properties) {
         name = "@WithLock on " + type.getName() + "." + method.getName();
         returnsFuture = Protectable.isFuture(method.getReturnType());
         try {
+            WithLock annotation = Declaration.effective(name, declarations);
             Protectable.require(type, method);
             keys =
                     Arrays.stream(annotation.value())
@@ -47,13 +52,13 @@ public final class LockedMethod {
             options = optionsOf(annotation, properties);
             permits = annotation.permits();
             Settings.requirePermits(permits, options.limit());
-            waitNanos =
-                    annotation.waitAtMost().isEmpty()
-                            ? Protocol.FOREVER
-                            : TimeUnit.NANOSECONDS.convert(
-                                    duration(
-                                            "waitAtMost",
-                                            properties.apply(annotation.waitAtMost())));
+            waitNanos = waitOf(annotation, properties);
+            skipsIfBusy = annotation.skipIfBusy();
+            if (skipsIfBusy && !List.of(void.class, Void.class).contains(method.getReturnType())) {
+                throw new IllegalArgumentException(
+                        "a skipped call has no result: return void, or remove skipIfBusy and catch"
+                            + " LockException.Busy");
+            }
         } catch (IllegalArgumentException fault) {
             throw new IllegalStateException(name + ": " + fault.getMessage(), fault);
         }
@@ -78,6 +83,10 @@ public final class LockedMethod {
         return waitNanos;
     }
 
+    public boolean skipsIfBusy() {
+        return skipsIfBusy;
+    }
+
     boolean returnsFuture() {
         return returnsFuture;
     }
@@ -93,6 +102,14 @@ public final class LockedMethod {
         } catch (IllegalArgumentException fault) {
             throw new IllegalArgumentException(name + ": " + fault.getMessage(), fault);
         }
+    }
+
+    private static long waitOf(WithLock annotation, UnaryOperator<String> properties) {
+        if (annotation.waitAtMost().isEmpty()) {
+            return annotation.skipIfBusy() ? 0 : Protocol.FOREVER;
+        }
+        return TimeUnit.NANOSECONDS.convert(
+                duration("waitAtMost", properties.apply(annotation.waitAtMost())));
     }
 
     private static LockOptions optionsOf(WithLock annotation, UnaryOperator<String> properties) {

@@ -4,14 +4,13 @@ import io.github.redislock.WithLock;
 
 import org.springframework.aop.support.AopUtils;
 import org.springframework.aop.support.StaticMethodMatcherPointcut;
-import org.springframework.core.annotation.AnnotatedElementUtils;
 import org.springframework.core.annotation.AnnotationUtils;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
 
 import java.lang.reflect.Method;
 import java.lang.reflect.Proxy;
-import java.util.Arrays;
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -51,23 +50,52 @@ public final class LockedMethods extends StaticMethodMatcherPointcut {
         return byClass.computeIfAbsent(ClassUtils.getUserClass(type), this::scan);
     }
 
+    /** Returns whether a class has an annotated method, without validating the annotation. */
+    static boolean isAnnotated(Class<?> type) {
+        return !declarations(type).isEmpty();
+    }
+
     private Map<Method, LockedMethod> scan(Class<?> type) {
+        if (!Declaration.on(type).isEmpty()) {
+            throw new IllegalStateException(
+                    "@WithLock on "
+                            + type.getName()
+                            + ": it locks nothing on a class or an interface: move the annotation"
+                            + " that contains it to the methods");
+        }
         Map<Method, LockedMethod> found = new HashMap<>();
+        declarations(type)
+                .forEach(
+                        (method, declarations) -> {
+                            Class<?> owner = isGenerated(type) ? method.getDeclaringClass() : type;
+                            found.put(
+                                    method,
+                                    new LockedMethod(owner, method, declarations, properties));
+                        });
+        return Map.copyOf(found);
+    }
+
+    /** Returns the annotations that apply to each implementation, the nearest first. */
+    private static Map<Method, List<Declaration>> declarations(Class<?> type) {
+        Map<Method, List<Declaration>> found = new HashMap<>();
         for (Method declared : methodsOf(type)) {
             // Skip other methods early: implementation() reads generic signatures, and fails if one
             // names a class that is not on the class path.
-            if (!AnnotatedElementUtils.hasAnnotation(declared, WithLock.class)) {
+            List<Declaration> own = Declaration.on(declared);
+            if (own.isEmpty()) {
                 continue;
             }
             Method method = implementation(declared, type);
-            WithLock annotation =
-                    AnnotatedElementUtils.findMergedAnnotation(method, WithLock.class);
-            if (annotation != null && !found.containsKey(method)) {
-                Class<?> owner = isGenerated(type) ? method.getDeclaringClass() : type;
-                found.put(method, new LockedMethod(owner, method, annotation, properties));
+            List<Declaration> all =
+                    found.computeIfAbsent(method, first -> new ArrayList<>(Declaration.on(method)));
+            // A class can implement an interface with a method that it inherits. A search from that
+            // method does not reach the interface.
+            if (!declared.getDeclaringClass().isAssignableFrom(method.getDeclaringClass())) {
+                all.addAll(own);
             }
         }
-        return Map.copyOf(found);
+        found.values().removeIf(List::isEmpty);
+        return found;
     }
 
     private static List<Method> methodsOf(Class<?> type) {
@@ -75,13 +103,17 @@ public final class LockedMethods extends StaticMethodMatcherPointcut {
             return List.of();
         }
         try {
-            return isGenerated(type)
-                    ? Arrays.stream(type.getInterfaces())
-                            .flatMap(each -> Arrays.stream(each.getMethods()))
-                            .toList()
-                    : List.of(
-                            ReflectionUtils.getUniqueDeclaredMethods(
-                                    type, ReflectionUtils.USER_DECLARED_METHODS));
+            List<Method> methods = new ArrayList<>();
+            if (!isGenerated(type)) {
+                methods.addAll(
+                        List.of(
+                                ReflectionUtils.getUniqueDeclaredMethods(
+                                        type, ReflectionUtils.USER_DECLARED_METHODS)));
+            }
+            for (Class<?> each : ClassUtils.getAllInterfacesForClassAsSet(type)) {
+                methods.addAll(List.of(each.getMethods()));
+            }
+            return methods;
         } catch (IllegalStateException | LinkageError missingClass) {
             // A signature names a class that is absent. Spring cannot proxy such a bean, and an
             // application that has one must still start.

@@ -1,0 +1,61 @@
+package io.github.redislock.internal.api.annotation;
+
+import org.springframework.aop.framework.autoproxy.AutoProxyUtils;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.core.env.Environment;
+import org.springframework.util.ReflectionUtils;
+
+import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
+import java.util.Arrays;
+
+/**
+ * Gives annotated beans class proxies where Spring Boot's AOP configuration is absent, as in test
+ * slices. An interface proxy would hide a controller's mappings. Other beans keep their kind of
+ * proxy.
+ */
+public final class ClassProxies {
+    private static final String BOOT_AOP =
+            "org.springframework.boot.autoconfigure.aop.AopAutoConfiguration";
+
+    private ClassProxies() {}
+
+    /** Call this before the beans are created. */
+    public static void request(ConfigurableListableBeanFactory beans) {
+        Environment properties =
+                beans.getBean(
+                        ConfigurableApplicationContext.ENVIRONMENT_BEAN_NAME, Environment.class);
+        if (beans.containsBeanDefinition(BOOT_AOP)
+                || "false"
+                        .equalsIgnoreCase(
+                                properties.getProperty("spring.aop.proxy-target-class"))) {
+            return;
+        }
+        for (String name : beans.getBeanNamesForType(Object.class, true, false)) {
+            Class<?> type = beans.containsBeanDefinition(name) ? beans.getType(name, false) : null;
+            if (type != null && LockedMethods.isAnnotated(type) && canSubclass(type)) {
+                beans.getBeanDefinition(name)
+                        .setAttribute(AutoProxyUtils.PRESERVE_TARGET_CLASS_ATTRIBUTE, true);
+            }
+        }
+    }
+
+    /** A final method would run on the proxy itself, whose fields are empty. */
+    private static boolean canSubclass(Class<?> type) {
+        return !type.isSealed()
+                && Arrays.stream(type.getDeclaredConstructors())
+                        .anyMatch(constructor -> !Modifier.isPrivate(constructor.getModifiers()))
+                && Arrays.stream(
+                                ReflectionUtils.getUniqueDeclaredMethods(
+                                        type, ReflectionUtils.USER_DECLARED_METHODS))
+                        .noneMatch(ClassProxies::isFinal);
+    }
+
+    private static boolean isFinal(Method method) {
+        int modifiers = method.getModifiers();
+        return Modifier.isFinal(modifiers)
+                && !Modifier.isStatic(modifiers)
+                && !Modifier.isPrivate(modifiers);
+    }
+}

@@ -1,0 +1,107 @@
+package io.github.redislock.internal.api.annotation;
+
+import io.github.redislock.WithLock;
+import io.github.redislock.internal.runtime.Log;
+
+import org.springframework.core.annotation.AnnotatedElementUtils;
+import org.springframework.core.annotation.MergedAnnotation;
+import org.springframework.core.annotation.MergedAnnotations;
+import org.springframework.core.annotation.MergedAnnotations.SearchStrategy;
+import org.springframework.core.annotation.RepeatableContainers;
+
+import java.lang.annotation.Annotation;
+import java.lang.reflect.AnnotatedElement;
+import java.lang.reflect.Method;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.List;
+
+/**
+ * One {@link WithLock} in the source, directly or through a composed annotation.
+ *
+ * @param owner the class or interface in which the annotation is written
+ * @param annotation null if it is nested in another annotation's attribute, as a repeated one is
+ */
+record Declaration(Class<?> owner, WithLock annotation) {
+    /** Returns the declarations on a method or a class and on those above it, the nearest first. */
+    static List<Declaration> on(AnnotatedElement element) {
+        List<Declaration> found = new ArrayList<>();
+        for (MergedAnnotation<Annotation> each :
+                MergedAnnotations.from(
+                        element, SearchStrategy.TYPE_HIERARCHY, RepeatableContainers.none())) {
+            if (WithLock.class.equals(each.getType())) {
+                found.add(new Declaration(ownerOf(each), (WithLock) each.synthesize()));
+            } else if (hasNestedLock(each)) {
+                found.add(new Declaration(ownerOf(each), null));
+            }
+        }
+        return found;
+    }
+
+    /**
+     * Returns the annotation by which a method is locked, which is the nearest. As elsewhere in
+     * Spring, a method's own annotation replaces that of the method that it overrides.
+     *
+     * @throws IllegalArgumentException if any other annotation would not get its lock
+     */
+    static WithLock effective(String name, List<Declaration> all) {
+        Declaration nearest = all.get(0);
+        for (Declaration other : all) {
+            if (nearest.covers(other)) {
+                continue;
+            }
+            if (all.stream().noneMatch(each -> each.overrides(other))) {
+                throw new IllegalArgumentException(
+                        "it has several or nested lock annotations, and only one can apply: list"
+                            + " all keys in one annotation, as in @WithLock({\"a\", \"b\"})");
+            }
+            Log.warnNow(
+                    name + " replaces the lock of " + other.owner.getName(),
+                    "to take both, list all keys in the overriding method's annotation");
+        }
+        return nearest.annotation;
+    }
+
+    private boolean overrides(Declaration other) {
+        return !owner.equals(other.owner) && other.owner.isAssignableFrom(owner);
+    }
+
+    /** Returns whether holding this lock gives all the protection that the other one asks for. */
+    private boolean covers(Declaration other) {
+        WithLock wanted = other.annotation;
+        if (annotation == null
+                || wanted == null
+                || !List.of(annotation.value()).containsAll(List.of(wanted.value()))) {
+            return false;
+        }
+        boolean isExclusive = !annotation.shared() && annotation.limit() == 1;
+        return isExclusive
+                || annotation.shared() == wanted.shared()
+                        && annotation.limit() == wanted.limit()
+                        && annotation.permits() >= wanted.permits();
+    }
+
+    private static Class<?> ownerOf(MergedAnnotation<?> annotation) {
+        return annotation.getSource() instanceof Method method
+                ? method.getDeclaringClass()
+                : (Class<?>) annotation.getSource();
+    }
+
+    private static boolean hasNestedLock(MergedAnnotation<?> annotation) {
+        return Arrays.stream(annotation.getType().getDeclaredMethods())
+                .filter(attribute -> isLockType(attribute.getReturnType()))
+                .map(attribute -> annotation.getValue(attribute.getName()).orElse(null))
+                .anyMatch(
+                        value ->
+                                value instanceof Object[] array ? array.length > 0 : value != null);
+    }
+
+    private static boolean isLockType(Class<?> type) {
+        if (type.isArray()) {
+            return isLockType(type.getComponentType());
+        }
+        return type.isAnnotation()
+                && (WithLock.class.equals(type)
+                        || AnnotatedElementUtils.isAnnotated(type, WithLock.class));
+    }
+}

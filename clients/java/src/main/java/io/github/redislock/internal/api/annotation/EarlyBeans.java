@@ -1,0 +1,81 @@
+package io.github.redislock.internal.api.annotation;
+
+import org.springframework.aop.framework.autoproxy.AbstractAdvisorAutoProxyCreator;
+import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.beans.factory.support.AbstractBeanFactory;
+import org.springframework.beans.factory.support.BeanDefinitionRegistry;
+import org.springframework.beans.factory.support.BeanDefinitionRegistryPostProcessor;
+import org.springframework.core.PriorityOrdered;
+
+import java.util.Map;
+import java.util.Queue;
+import java.util.concurrent.ConcurrentLinkedQueue;
+
+/**
+ * Records the beans that Spring creates before it has an auto-proxy creator, such as those that a
+ * post-processor injects. A later search for beans without a proxy would miss prototypes and the
+ * products of factory beans, and would reject the replacements that test frameworks register.
+ */
+public final class EarlyBeans implements BeanDefinitionRegistryPostProcessor, PriorityOrdered {
+    public static final String NAME = "io.github.redislock.withLockEarlyBeans";
+
+    private final Queue<Map.Entry<String, Object>> created = new ConcurrentLinkedQueue<>();
+    private volatile boolean hasCreator;
+
+    @Override
+    public int getOrder() {
+        return HIGHEST_PRECEDENCE;
+    }
+
+    @Override
+    public void postProcessBeanDefinitionRegistry(BeanDefinitionRegistry registry) {
+        if (!(registry instanceof AbstractBeanFactory beans)) {
+            return;
+        }
+        for (String name : beans.getSingletonNames()) {
+            if (registry.containsBeanDefinition(name)) {
+                created.add(Map.entry(name, beans.getSingleton(name)));
+            }
+        }
+        beans.addBeanPostProcessor(
+                new BeanPostProcessor() {
+                    @Override
+                    public Object postProcessAfterInitialization(Object bean, String name) {
+                        if (isEarly(beans)) {
+                            created.add(Map.entry(name, bean));
+                        }
+                        return bean;
+                    }
+                });
+    }
+
+    @Override
+    public void postProcessBeanFactory(ConfigurableListableBeanFactory beans) {
+        // Before Spring 6.1, this method has no default.
+    }
+
+    /** Throws if one of the recorded beans has an annotated method. */
+    public void requireProxies(LockedMethods methods) {
+        for (Map.Entry<String, Object> bean : created) {
+            Proxies.requireAround(
+                    bean.getValue(),
+                    methods,
+                    "the bean "
+                            + bean.getKey()
+                            + " is created before Spring can give it a proxy: inject it into"
+                            + " post-processors with @Lazy or an ObjectProvider, and annotate no"
+                            + " post-processor");
+        }
+        created.clear();
+    }
+
+    private boolean isEarly(AbstractBeanFactory beans) {
+        if (!hasCreator
+                && beans.getBeanPostProcessors().stream()
+                        .anyMatch(AbstractAdvisorAutoProxyCreator.class::isInstance)) {
+            hasCreator = true;
+        }
+        return !hasCreator;
+    }
+}

@@ -1,0 +1,315 @@
+package io.github.redislock;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.github.redislock.testing.MemoryServerConfiguration;
+
+import org.aopalliance.aop.Advice;
+import org.aspectj.lang.annotation.Aspect;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.aop.support.AopUtils;
+import org.springframework.beans.factory.FactoryBean;
+import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.beans.factory.config.BeanFactoryPostProcessor;
+import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.context.annotation.AnnotationConfigApplicationContext;
+import org.springframework.context.annotation.EnableAspectJAutoProxy;
+import org.springframework.context.annotation.Lazy;
+import org.springframework.context.annotation.Scope;
+import org.springframework.context.annotation.ScopedProxyMode;
+import org.springframework.core.Ordered;
+import org.springframework.core.env.MapPropertySource;
+
+import java.lang.annotation.Retention;
+import java.lang.annotation.RetentionPolicy;
+import java.util.Map;
+import java.util.Set;
+
+/**
+ * Tests that an annotated bean gets a proxy that takes all its locks, or fails at start-up. Runs
+ * with every tested version of Spring.
+ */
+@Timeout(120)
+class WithLockProxyTest {
+    private static final String TOO_EARLY = "is created before Spring can give it a proxy";
+
+    private final AnnotationConfigApplicationContext context =
+            new AnnotationConfigApplicationContext();
+
+    public interface Service {
+        Set<String> work();
+    }
+
+    public interface LockedService extends Service {
+        @Override
+        @WithLock("account")
+        Set<String> work();
+    }
+
+    public static class Unlocked implements Service {
+        @Override
+        public Set<String> work() {
+            return CurrentLock.tokens().keySet();
+        }
+    }
+
+    public static class Accounts implements LockedService {
+        @Override
+        public Set<String> work() {
+            return CurrentLock.tokens().keySet();
+        }
+    }
+
+    @Scope("prototype")
+    public static class Prototype extends Accounts {}
+
+    @Scope(value = "prototype", proxyMode = ScopedProxyMode.TARGET_CLASS)
+    public static class Scoped extends Accounts {}
+
+    @Scope(value = "prototype", proxyMode = ScopedProxyMode.INTERFACES)
+    public static class ScopedByInterface extends Accounts {}
+
+    static class Factory implements FactoryBean<Service> {
+        @Override
+        public Service getObject() {
+            return new Accounts();
+        }
+
+        @Override
+        public Class<?> getObjectType() {
+            return Service.class;
+        }
+    }
+
+    abstract static class OrderedProcessor implements BeanPostProcessor, Ordered {
+        Service service;
+
+        @Override
+        public int getOrder() {
+            return 0;
+        }
+    }
+
+    static class Injects extends OrderedProcessor {
+        Injects(Service service) {
+            this.service = service;
+        }
+    }
+
+    static class InjectsLazily extends OrderedProcessor {
+        InjectsLazily(@Lazy Service service) {
+            this.service = service;
+        }
+    }
+
+    static class InjectsProvider extends OrderedProcessor {
+        InjectsProvider(ObjectProvider<Service> provider) {
+            service = () -> provider.getObject().work();
+        }
+    }
+
+    @Aspect
+    static class AnAspect extends Accounts {}
+
+    static class AnAdvice extends Accounts implements Advice {}
+
+    @EnableAspectJAutoProxy
+    static class Aspects {}
+
+    @Retention(RetentionPolicy.RUNTIME)
+    @WithLock("account")
+    @interface AccountLock {}
+
+    public static class Composed extends Unlocked {
+        @Override
+        @AccountLock
+        public Set<String> work() {
+            return super.work();
+        }
+    }
+
+    public static class InheritsItsMethod extends Unlocked implements LockedService {}
+
+    public static class RepeatsItsInterface extends Accounts {
+        @Override
+        @AccountLock
+        @WithLock(value = "account", waitAtMost = "1s")
+        public Set<String> work() {
+            return super.work();
+        }
+    }
+
+    public static class Overrides extends Accounts {
+        @Override
+        @WithLock("order")
+        public Set<String> work() {
+            return super.work();
+        }
+    }
+
+    public static class ListsBoth extends Accounts {
+        @Override
+        @WithLock({"account", "order"})
+        public Set<String> work() {
+            return super.work();
+        }
+    }
+
+    public static class HasFinalMethod extends Accounts {
+        @Override
+        public final String toString() {
+            return "final";
+        }
+    }
+
+    @AfterEach
+    void close() {
+        context.close();
+    }
+
+    @ParameterizedTest
+    @ValueSource(classes = {Accounts.class, Prototype.class, Factory.class})
+    void aBeanThatAPostProcessorInjectsIsRefused(Class<?> bean) {
+        assertRefused(TOO_EARLY, bean, Injects.class);
+    }
+
+    @Test
+    void aBeanThatAFactoryPostProcessorCreatesIsRefused() {
+        context.registerBean(
+                BeanFactoryPostProcessor.class, () -> beans -> beans.getBean(Service.class));
+        assertRefused(TOO_EARLY, Accounts.class);
+    }
+
+    @ParameterizedTest
+    @ValueSource(classes = {InjectsLazily.class, InjectsProvider.class})
+    void aPostProcessorCanInjectLate(Class<?> processor) {
+        start(Accounts.class, processor);
+        assertEquals(Set.of("account"), context.getBean(OrderedProcessor.class).service.work());
+    }
+
+    @ParameterizedTest
+    @ValueSource(classes = {Scoped.class, ScopedByInterface.class})
+    void aPostProcessorCanInjectAScopedProxy(Class<?> bean) {
+        start(bean, Injects.class);
+        assertEquals(Set.of("account"), context.getBean(Injects.class).service.work());
+    }
+
+    @ParameterizedTest
+    @ValueSource(classes = {AnAspect.class, AnAdvice.class})
+    void aPartOfSpringAopIsRefusedEvenIfLazy(Class<Object> bean) {
+        context.registerBean(bean, definition -> definition.setLazyInit(true));
+        assertRefused("move the method to another bean", Aspects.class);
+    }
+
+    @Test
+    void aRegisteredSingletonIsRefused() {
+        context.getBeanFactory().registerSingleton("accounts", new Accounts());
+        assertRefused("use registerBean");
+    }
+
+    @Test
+    void aRegisteredSingletonMayBeAProxyThatLocks() {
+        try (AnnotationConfigApplicationContext other =
+                new AnnotationConfigApplicationContext(
+                        MemoryServerConfiguration.class, Accounts.class)) {
+            context.getBeanFactory().registerSingleton("accounts", other.getBean(Service.class));
+            start();
+            assertEquals(Set.of("account"), work());
+        }
+    }
+
+    @Test
+    void anInitMethodIsRefused() {
+        context.registerBean(
+                Accounts.class,
+                definition -> definition.setInitMethodName("work"),
+                definition -> definition.setLazyInit(true));
+        assertRefused("an init or destroy method");
+    }
+
+    /** Without {@link EnableAspectJAutoProxy}, an aspect is an ordinary bean. */
+    @ParameterizedTest
+    @ValueSource(
+            classes = {
+                Composed.class,
+                InheritsItsMethod.class,
+                RepeatsItsInterface.class,
+                Prototype.class,
+                Factory.class,
+                AnAspect.class
+            })
+    void theseTakeTheirLock(Class<?> bean) {
+        start(bean);
+        assertEquals(Set.of("account"), work());
+    }
+
+    @Test
+    void anOverrideReplacesTheLockWithAWarning() {
+        try (Warnings warnings = new Warnings()) {
+            start(Overrides.class);
+            assertEquals(Set.of("order"), work());
+            assertEquals(
+                    1,
+                    warnings.count(
+                            "Overrides.work replaces the lock of "
+                                    + LockedService.class.getName()));
+        }
+    }
+
+    @Test
+    void anOverrideThatListsAllKeysGetsNoWarning() {
+        try (Warnings warnings = new Warnings()) {
+            start(ListsBoth.class);
+            assertEquals(Set.of("account", "order"), work());
+            assertEquals(0, warnings.count("replaces the lock"));
+        }
+    }
+
+    @Test
+    void aBeanWithAnInterfaceGetsAClassProxy() {
+        start(Accounts.class);
+        assertEquals(Set.of("account"), context.getBean(Accounts.class).work());
+    }
+
+    @Test
+    void bootsPropertyKeepsInterfaceProxies() {
+        context.getEnvironment()
+                .getPropertySources()
+                .addFirst(
+                        new MapPropertySource(
+                                "test", Map.of("spring.aop.proxy-target-class", false)));
+        start(Accounts.class);
+        assertTrue(AopUtils.isJdkDynamicProxy(context.getBean(Service.class)));
+    }
+
+    @Test
+    void aBeanWithAFinalMethodKeepsItsInterfaceProxy() {
+        start(HasFinalMethod.class);
+        assertTrue(AopUtils.isJdkDynamicProxy(context.getBean(Service.class)));
+    }
+
+    private Set<String> work() {
+        return context.getBean(Service.class).work();
+    }
+
+    private void start(Class<?>... beans) {
+        context.register(MemoryServerConfiguration.class);
+        for (Class<?> bean : beans) {
+            context.register(bean);
+        }
+        context.refresh();
+    }
+
+    private void assertRefused(String fault, Class<?>... beans) {
+        String message = assertThrows(RuntimeException.class, () -> start(beans)).getMessage();
+        assertTrue(
+                message.matches("(?s).*@WithLock on \\S+\\.work: .*") && message.contains(fault),
+                message);
+    }
+}

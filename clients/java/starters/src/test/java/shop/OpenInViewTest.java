@@ -1,0 +1,123 @@
+package shop;
+
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.InstanceOfAssertFactories.STRING;
+import static org.springframework.test.web.servlet.request.MockMvcRequestBuilders.post;
+import static org.springframework.test.web.servlet.result.MockMvcResultMatchers.status;
+
+import io.github.redislock.testing.MemoryServerConfiguration;
+
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.boot.test.context.runner.WebApplicationContextRunner;
+import org.springframework.boot.web.servlet.FilterRegistrationBean;
+import org.springframework.context.annotation.Import;
+import org.springframework.orm.jpa.support.OpenEntityManagerInViewFilter;
+import org.springframework.test.web.servlet.setup.MockMvcBuilders;
+import org.springframework.web.bind.annotation.PostMapping;
+import org.springframework.web.bind.annotation.RestController;
+import org.springframework.web.context.WebApplicationContext;
+
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.logging.Logger;
+
+/** Runs the first example of SPRING.md with Hibernate, with and without the page's setting. */
+@Timeout(180)
+class OpenInViewTest {
+    private static final String SETTING = "spring.jpa.open-in-view=false";
+    private static final String WARNING = "@WithLock can lose updates under open-in-view";
+
+    private final Logger logger = Logger.getLogger("io.github.redislock");
+    private final List<String> warnings = new CopyOnWriteArrayList<>();
+    private final WebApplicationContextRunner locks =
+            new WebApplicationContextRunner()
+                    .withUserConfiguration(MemoryServerConfiguration.class);
+    private final WebApplicationContextRunner shop = locks.withUserConfiguration(Shop.class);
+
+    @EnableAutoConfiguration
+    @Import({Stock.class, Orders.class})
+    static class Shop {}
+
+    @RestController
+    static class Orders {
+        @Autowired Stock stock;
+
+        /** Sells two tickets, and lets another thread sell one between them. */
+        @PostMapping("/orders")
+        void order() {
+            stock.sell("ticket");
+            CompletableFuture.runAsync(() -> stock.sell("ticket")).join();
+            stock.sell("ticket");
+        }
+    }
+
+    @BeforeEach
+    void collectWarnings() {
+        logger.setFilter(line -> warnings.add(line.getMessage()));
+    }
+
+    @AfterEach
+    void stopCollecting() {
+        logger.setFilter(null);
+    }
+
+    @Test
+    void thePageShowsThisCodeAndThisSetting() throws Exception {
+        String[] parts =
+                Files.readString(Path.of("../SPRING.md")).split("```(java\n|properties\n)?");
+        assertThat(Files.readString(Path.of("src/test/java/shop/Stock.java"))).endsWith(parts[1]);
+        assertThat(parts[3].strip()).isEqualTo(SETTING);
+    }
+
+    @Test
+    void bootsDefaultLosesASaleAndIsWarnedOf() {
+        shop.run(context -> assertThat(storedOfThreeSales(context)).isEqualTo(2));
+        assertThat(warnings).singleElement(STRING).contains(WARNING, "Set " + SETTING);
+    }
+
+    @Test
+    void theSettingKeepsEverySale() {
+        shop.withPropertyValues(SETTING)
+                .run(context -> assertThat(storedOfThreeSales(context)).isEqualTo(3));
+        assertThat(warnings).isEmpty();
+    }
+
+    @Test
+    void anApplicationsOwnFilterIsWarnedOf() {
+        locks.withBean(SliceTest.Reports.class)
+                .withBean(
+                        "ownFilter",
+                        FilterRegistrationBean.class,
+                        () -> new FilterRegistrationBean<>(new OpenEntityManagerInViewFilter()))
+                .run(context -> assertThat(context).hasNotFailed());
+        assertThat(warnings).singleElement(STRING).contains(WARNING, "remove the bean ownFilter");
+    }
+
+    @Test
+    void anApplicationWithoutTheAnnotationIsNotWarned() {
+        locks.withBean(OpenEntityManagerInViewFilter.class)
+                .run(context -> assertThat(context).hasNotFailed());
+        assertThat(warnings).isEmpty();
+    }
+
+    private static int storedOfThreeSales(WebApplicationContext context) throws Exception {
+        ItemRepository items = context.getBean(ItemRepository.class);
+        Item ticket = new Item();
+        ticket.id = "ticket";
+        ticket.setRemaining(10);
+        items.save(ticket);
+        MockMvcBuilders.webAppContextSetup(context)
+                .build()
+                .perform(post("/orders"))
+                .andExpect(status().isOk());
+        return 10 - items.findById("ticket").orElseThrow().getRemaining();
+    }
+}
