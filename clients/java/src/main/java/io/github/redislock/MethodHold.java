@@ -123,17 +123,19 @@ final class MethodHold {
     void release() {
         try {
             unlock();
+        } catch (LockException.Lost loss) {
+            // The lease itself logs a loss, and tells the listeners.
+            if (!isCommitted) {
+                throw loss;
+            }
         } catch (RuntimeException failure) {
             if (!isCommitted) {
                 throw failure;
             }
-            // The lease itself logs a loss, and tells the listeners.
-            if (!(failure instanceof LockException.Lost)) {
-                Log.warn(
-                        String.join(", ", leases.keySet()),
-                        "was not released after the commit",
-                        Errors.describe(failure));
-            }
+            Log.warn(
+                    String.join(", ", leases.keySet()),
+                    "was not released after the commit",
+                    Errors.describe(failure));
         }
     }
 
