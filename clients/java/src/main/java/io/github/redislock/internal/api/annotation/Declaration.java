@@ -53,7 +53,7 @@ record Declaration(Class<?> owner, WithLock annotation) {
             if (all.stream().noneMatch(each -> each.overrides(other))) {
                 throw new IllegalArgumentException(
                         "it has several or nested lock annotations, and only one can apply: list"
-                            + " all keys in one annotation, as in @WithLock({\"a\", \"b\"})");
+                                + " all keys in one annotation, as in @WithLock({\"a\", \"b\"})");
             }
             Log.warnNow(
                     name + " replaces the lock of " + other.owner.getName(),

@@ -57,7 +57,7 @@ public final class LockedMethod {
             if (skipsIfBusy && !List.of(void.class, Void.class).contains(method.getReturnType())) {
                 throw new IllegalArgumentException(
                         "a skipped call has no result: return void, or remove skipIfBusy and catch"
-                            + " LockException.Busy");
+                                + " LockException.Busy");
             }
         } catch (IllegalArgumentException fault) {
             throw new IllegalStateException(name + ": " + fault.getMessage(), fault);

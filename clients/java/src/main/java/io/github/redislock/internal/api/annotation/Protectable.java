@@ -49,7 +49,7 @@ final class Protectable {
 
     static final String LIFECYCLE_FAULT =
             "Spring calls an init or destroy method without the proxy that takes the lock: move the"
-                + " work to an annotated method of another bean, and call that";
+                    + " work to an annotated method of another bean, and call that";
 
     private Protectable() {}
 

@@ -38,7 +38,7 @@ public final class Proxies {
             refuse(
                     locked.values(),
                     "Spring gives an aspect, an advice or an advisor no proxy: move the method to"
-                        + " another bean");
+                            + " another bean");
         }
         if (beans.containsBeanDefinition(name)) {
             requireNoLifecycleMethod(beans.getMergedBeanDefinition(name), locked);
