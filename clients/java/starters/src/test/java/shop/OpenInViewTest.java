@@ -102,6 +102,14 @@ class OpenInViewTest {
     }
 
     @Test
+    void aFilterRegistrationMayBeNull() {
+        locks.withBean(SliceTest.Reports.class)
+                .withBean(FilterRegistrationBean.class, () -> null)
+                .run(context -> assertThat(context).hasNotFailed());
+        assertThat(warnings).isEmpty();
+    }
+
+    @Test
     void anApplicationWithoutTheAnnotationIsNotWarned() {
         locks.withBean(OpenEntityManagerInViewFilter.class)
                 .run(context -> assertThat(context).hasNotFailed());

@@ -14,11 +14,14 @@ import io.github.redislock.testing.MemoryServerConfiguration;
 import jakarta.annotation.PostConstruct;
 
 import org.junit.jupiter.api.Test;
+import org.springframework.aop.support.AopUtils;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.boot.webmvc.test.autoconfigure.WebMvcTest;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
+import org.springframework.context.annotation.ProxyType;
+import org.springframework.context.annotation.Proxyable;
 import org.springframework.test.context.bean.override.convention.TestBean;
 import org.springframework.test.context.bean.override.mockito.MockitoBean;
 import org.springframework.test.context.bean.override.mockito.MockitoSpyBean;
@@ -92,6 +95,24 @@ class SliceTest {
     void aSpyRunsUnderItsLock() {
         assertThat(spied.work()).isEqualTo("[service]");
         verify(spied).work();
+    }
+
+    @Proxyable(ProxyType.INTERFACES)
+    static class AsksForInterfaces extends Service implements Supplier<String> {
+        @Override
+        public String get() {
+            return "";
+        }
+    }
+
+    @Test
+    void aBeanKeepsTheKindOfProxyThatItAsksFor() {
+        new ApplicationContextRunner()
+                .withUserConfiguration(MemoryServerConfiguration.class, AsksForInterfaces.class)
+                .run(
+                        context ->
+                                assertThat(context.getBean(Supplier.class))
+                                        .matches(AopUtils::isJdkDynamicProxy));
     }
 
     static class Migrates {

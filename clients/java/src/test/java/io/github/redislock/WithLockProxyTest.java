@@ -13,18 +13,22 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.aop.framework.autoproxy.DefaultAdvisorAutoProxyCreator;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.beans.factory.FactoryBean;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.BeanFactoryPostProcessor;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
+import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.EnableAspectJAutoProxy;
 import org.springframework.context.annotation.Lazy;
 import org.springframework.context.annotation.Scope;
 import org.springframework.context.annotation.ScopedProxyMode;
 import org.springframework.core.Ordered;
 import org.springframework.core.env.MapPropertySource;
+
+import unscanned.HasConflictingAliases;
 
 import java.lang.annotation.Retention;
 import java.lang.annotation.RetentionPolicy;
@@ -168,6 +172,25 @@ class WithLockProxyTest {
         }
     }
 
+    static class ReturnsASubclass {
+        @Bean
+        Accounts accounts() {
+            return new HasFinalMethod();
+        }
+    }
+
+    static class MakesASubclass implements FactoryBean<Accounts> {
+        @Override
+        public Accounts getObject() {
+            return new HasFinalMethod();
+        }
+
+        @Override
+        public Class<?> getObjectType() {
+            return Accounts.class;
+        }
+    }
+
     @AfterEach
     void close() {
         context.close();
@@ -205,6 +228,12 @@ class WithLockProxyTest {
     void aPartOfSpringAopIsRefusedEvenIfLazy(Class<Object> bean) {
         context.registerBean(bean, definition -> definition.setLazyInit(true));
         assertRefused("move the method to another bean", Aspects.class);
+    }
+
+    @Test
+    void anAspectMayGetItsProxyFromASecondCreator() {
+        start(AnAspect.class, Aspects.class, DefaultAdvisorAutoProxyCreator.class);
+        assertEquals(Set.of("account"), work());
     }
 
     @Test
@@ -250,6 +279,12 @@ class WithLockProxyTest {
     }
 
     @Test
+    void anotherAnnotationMayBeMalformed() {
+        start(HasConflictingAliases.class);
+        assertEquals(Set.of("account"), context.getBean(HasConflictingAliases.class).work());
+    }
+
+    @Test
     void anOverrideReplacesTheLockWithAWarning() {
         try (Warnings warnings = new Warnings()) {
             start(Overrides.class);
@@ -288,9 +323,10 @@ class WithLockProxyTest {
         assertTrue(AopUtils.isJdkDynamicProxy(context.getBean(Service.class)));
     }
 
-    @Test
-    void aBeanWithAFinalMethodKeepsItsInterfaceProxy() {
-        start(HasFinalMethod.class);
+    @ParameterizedTest
+    @ValueSource(classes = {HasFinalMethod.class, ReturnsASubclass.class, MakesASubclass.class})
+    void aBeanWithAFinalMethodKeepsItsInterfaceProxy(Class<?> bean) {
+        start(bean);
         assertTrue(AopUtils.isJdkDynamicProxy(context.getBean(Service.class)));
     }
 

@@ -1,14 +1,19 @@
 package io.github.redislock.internal.api.annotation;
 
 import org.springframework.aop.framework.autoproxy.AutoProxyUtils;
+import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.beans.factory.support.MergedBeanDefinitionPostProcessor;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.core.env.Environment;
+import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
 
 import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
 import java.util.Arrays;
+import java.util.HashSet;
+import java.util.Set;
 
 /**
  * Gives annotated beans class proxies where Spring Boot's AOP configuration is absent, as in test
@@ -18,6 +23,11 @@ import java.util.Arrays;
 public final class ClassProxies {
     private static final String BOOT_AOP =
             "org.springframework.boot.autoconfigure.aop.AopAutoConfiguration";
+    private static final String CLASS_PROXY = AutoProxyUtils.PRESERVE_TARGET_CLASS_ATTRIBUTE;
+
+    /** Spring 7 sets this attribute for {@code @Proxyable(INTERFACES)}. */
+    private static final String INTERFACE_PROXY =
+            AutoProxyUtils.class.getName() + ".exposedInterfaces";
 
     private ClassProxies() {}
 
@@ -32,13 +42,30 @@ public final class ClassProxies {
                                 properties.getProperty("spring.aop.proxy-target-class"))) {
             return;
         }
+        Set<String> requested = new HashSet<>();
         for (String name : beans.getBeanNamesForType(Object.class, true, false)) {
             Class<?> type = beans.containsBeanDefinition(name) ? beans.getType(name, false) : null;
-            if (type != null && LockedMethods.isAnnotated(type) && canSubclass(type)) {
-                beans.getBeanDefinition(name)
-                        .setAttribute(AutoProxyUtils.PRESERVE_TARGET_CLASS_ATTRIBUTE, true);
+            if (type != null
+                    && LockedMethods.isAnnotated(type)
+                    && canSubclass(type)
+                    && !beans.isFactoryBean(name)
+                    && !choosesItsProxy(beans.getBeanDefinition(name))) {
+                beans.getBeanDefinition(name).setAttribute(CLASS_PROXY, true);
+                requested.add(name);
             }
         }
+        // A @Bean method may return a subclass of its declared type.
+        MergedBeanDefinitionPostProcessor recheck =
+                (definition, actual, name) -> {
+                    if (requested.contains(name) && !canSubclass(ClassUtils.getUserClass(actual))) {
+                        beans.getBeanDefinition(name).removeAttribute(CLASS_PROXY);
+                    }
+                };
+        beans.addBeanPostProcessor(recheck);
+    }
+
+    private static boolean choosesItsProxy(BeanDefinition definition) {
+        return definition.hasAttribute(CLASS_PROXY) || definition.hasAttribute(INTERFACE_PROXY);
     }
 
     /** A final method would run on the proxy itself, whose fields are empty. */

@@ -4,15 +4,14 @@ import io.github.redislock.WithLock;
 import io.github.redislock.internal.runtime.Log;
 
 import org.springframework.core.annotation.AnnotatedElementUtils;
+import org.springframework.core.annotation.AnnotationConfigurationException;
 import org.springframework.core.annotation.MergedAnnotation;
 import org.springframework.core.annotation.MergedAnnotations;
 import org.springframework.core.annotation.MergedAnnotations.SearchStrategy;
 import org.springframework.core.annotation.RepeatableContainers;
 
-import java.lang.annotation.Annotation;
 import java.lang.reflect.AnnotatedElement;
 import java.lang.reflect.Method;
-import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 
@@ -25,17 +24,24 @@ import java.util.List;
 record Declaration(Class<?> owner, WithLock annotation) {
     /** Returns the declarations on a method or a class and on those above it, the nearest first. */
     static List<Declaration> on(AnnotatedElement element) {
-        List<Declaration> found = new ArrayList<>();
-        for (MergedAnnotation<Annotation> each :
+        MergedAnnotations all =
                 MergedAnnotations.from(
-                        element, SearchStrategy.TYPE_HIERARCHY, RepeatableContainers.none())) {
-            if (WithLock.class.equals(each.getType())) {
-                found.add(new Declaration(ownerOf(each), (WithLock) each.synthesize()));
-            } else if (hasNestedLock(each)) {
-                found.add(new Declaration(ownerOf(each), null));
-            }
+                        element, SearchStrategy.TYPE_HIERARCHY, RepeatableContainers.none());
+        try {
+            return all.stream()
+                    .filter(each -> WithLock.class.equals(each.getType()) || hasNestedLock(each))
+                    .map(Declaration::of)
+                    .toList();
+        } catch (AnnotationConfigurationException malformed) {
+            // Another annotation has conflicting aliases, which is harmless while nothing reads it.
+            return all.stream(WithLock.class).map(Declaration::of).toList();
         }
-        return found;
+    }
+
+    private static Declaration of(MergedAnnotation<?> annotation) {
+        boolean isLock = WithLock.class.equals(annotation.getType());
+        return new Declaration(
+                ownerOf(annotation), isLock ? (WithLock) annotation.synthesize() : null);
     }
 
     /**

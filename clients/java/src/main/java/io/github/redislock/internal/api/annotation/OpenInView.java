@@ -42,7 +42,8 @@ public final class OpenInView {
     }
 
     private static boolean registersOpener(Object registration) {
-        if (registration == null) {
+        // The singleton may be a factory bean, or Spring's placeholder for a null bean.
+        if (registration == null || !matches(REGISTRATION, registration.getClass())) {
             return false;
         }
         Method getter = ReflectionUtils.findMethod(registration.getClass(), "getFilter");

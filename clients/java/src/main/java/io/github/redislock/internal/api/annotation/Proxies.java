@@ -34,7 +34,8 @@ public final class Proxies {
         if (locked.isEmpty()) {
             return;
         }
-        if (isInfrastructure(beans, type)) {
+        // A second auto-proxy creator may treat an aspect as an ordinary bean.
+        if (isInfrastructure(beans, type) && !mayLock(beans.getSingleton(name))) {
             refuse(
                     locked.values(),
                     "Spring gives an aspect, an advice or an advisor no proxy: move the method to"
