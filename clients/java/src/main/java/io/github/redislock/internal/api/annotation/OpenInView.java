@@ -32,10 +32,9 @@ public final class OpenInView {
                 Log.warnNow(
                         "@WithLock can lose updates under open-in-view",
                         "a locked method gets the old copy of an entity that its request has"
-                            + " already loaded. Set spring.jpa.open-in-view=false, and remove the"
-                            + " bean "
-                                + name
-                                + " if it is your own");
+                            + " already loaded. Set spring.jpa.open-in-view=false. If you declared"
+                            + " it yourself, remove the bean "
+                                + name);
                 return;
             }
         }
