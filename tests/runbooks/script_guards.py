@@ -1,6 +1,7 @@
 """What the scripts in packaging/scripts refuse, and where they give up."""
 
 import re
+import shutil
 import subprocess
 
 from host_shell import HostShell
@@ -104,6 +105,60 @@ def wrong_nodes_of_a_cluster(options, flavour):
         second.call("CLUSTER", "SETSLOT", 5, "IMPORTING", node_id(primary))
         change("finish-move", primary, second, 5)
         assert layout()[3][4:] == ["1", "5"]
+
+
+def emptied_shard_that_joined_another(options, flavour):
+    """By the server's default, a shard that loses its last slot follows the slot's new owner."""
+    lines = ("cluster-allow-replica-migration yes",)
+    with deployed(Sharded, flavour, replicas=1, lines=lines) as cluster:
+        primary, own, emptied, member = cluster.processes
+        emptied.call("LOCK.QUIET", "END")
+        text = runbook.command("cluster.md", "reshard", [emptied, primary])
+        runbook.run(cluster, text, options.program)
+        wait_until(
+            "the emptied primary is a replica",
+            lambda: all(
+                len(node.call("CLUSTER", "REPLICAS", node_id(primary))) == 2
+                for node in cluster.processes
+            ),
+        )
+        for wrong in ([own], [emptied, own]):
+            words = ("change-cluster", "remove-shard", member, *wrong)
+            assert_refused(options, cluster, "a primary that you did not name", *words)
+        text = runbook.command("cluster.md", "remove-shard", [member, emptied])
+        runbook.run(cluster, text, options.program)
+        assert member.call("CLUSTER", "NODES").count(b"\n") == 3
+
+
+def shard_with_a_stopped_replica(options, flavour):
+    """The replica cannot be named, and the cluster has not yet marked it as failed."""
+    with deployed(Sharded, flavour, replicas=1, timeout_s=600) as cluster:
+        member = cluster.processes[-1]
+        empty, replica = cluster.start_node(), cluster.start_node()
+        for change, nodes in (("add-shard", [empty, replica]), ("remove-shard", [empty])):
+            text = runbook.command("cluster.md", change, [member, *nodes])
+            runbook.run(cluster, text, options.program)
+            replica.stop()
+        assert node_id(empty).encode() + b" 127" not in member.call("CLUSTER", "NODES")
+
+
+def quorum_behind_mapped_ports(options, flavour):
+    """A coordinator's loopback address leads to an unrelated server on the operator's host."""
+    with deployed(Quorum, flavour) as quorum, temporary(Installed, flavour=flavour) as unrelated:
+        ports = {number: node.port for number, node in enumerate(quorum.servers, 1)}
+        ports |= {node.port: unrelated.port for node in quorum.servers}
+        cases = "".join(f"{outer}) port={inner} ;; " for outer, inner in ports.items())
+        # The scripts begin with -e -h HOST -p PORT.
+        client = unrelated.home / "redis-cli"
+        client.write_text(
+            f"#!/bin/bash\ncase $5 in {cases}esac\n"
+            f'exec {shutil.which("redis-cli")} "${{@:1:4}}" "$port" "${{@:6}}"\n'
+        )
+        client.chmod(0o755)
+        script = f"PATH={unrelated.home}:$PATH {runbook.SCRIPTS}/restart-quorum --restart false"
+        text = f"{script} 127.0.0.1:1 127.0.0.1:2 127.0.0.1:3"
+        output = runbook.run(quorum, text, options.program, 1)
+        assert "the restart of 127.0.0.1:1 failed" in output, output
 
 
 def wrong_servers_to_restart(options, flavour):
