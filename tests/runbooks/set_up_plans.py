@@ -75,6 +75,12 @@ def changed_settings(options: argparse.Namespace, flavour: str) -> None:
             server.add_line(line)
             assert "hush" not in assert_named(line.split()[0])
             edit(server, line, "")
+        for line in ("requirepass=hush", '"masterauth hush"', "hush"):
+            server.add_line(line)
+            output = configure(options, server, "setup")
+            assert "the first word of a line" in output, output
+            assert "hush" not in output, output
+            edit(server, line, "")
         server.add_line("loadmodule /nowhere/other.so")
         assert "would load the module /nowhere/other.so" in assert_named()
         edit(server, "loadmodule /nowhere/other.so", "")

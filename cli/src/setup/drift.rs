@@ -103,8 +103,16 @@ pub(super) fn check(config: &Config, running: &mut Running, plan: &mut Plan) {
             None if name.contains('.') => None,
             // An unknown option of the command line can belong to a wrapper.
             None => lines.iter().find(|line| line.line.is_some()).map(|line| {
+                // A mistyped line, such as `requirepass=secret`, has a password in the place of its name.
+                let is_name = !line.values.is_empty()
+                    && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');
+                let what = if is_name {
+                    format!("the setting {name}")
+                } else {
+                    "the first word of a line".to_owned()
+                };
                 format!(
-                    "The server does not know the setting {name} {}, and may not start with it. Correct that line.",
+                    "The server does not know {what} {}, and may not start with it. Correct that line.",
                     config.place(line)
                 )
             }),
