@@ -1,25 +1,29 @@
 """Listeners hear once of each acquisition and each hold, and cannot cost a lock."""
 
 import time
+from collections import Counter
 
 from testkit import wait_until
 
 from .memory import InMemory, OnServer, join_queue
 from .nodes import Quorum
-from .registry import Reach, scenario
-from .steps import FOR_EVER_MS, assert_cause, hold, warm_driver, within
+from .registry import Load, Reach, scenario
+from .steps import FOR_EVER_MS, GRACE_S, SLACK_S, assert_cause, hold, warm_driver, within
 
 SHORT_MS = 3000
 # Long enough to tell a wait from a hold, in the times that the events report.
 PAUSE_MS = 300
+# A package keeps this many events for a slow listener, and more only until the oldest is overdue.
+ALWAYS_KEPT = 1024
 
 
 class Listener:
     """A listener in the driver that records its events."""
 
-    def __init__(self, driver):
+    def __init__(self, driver, ms_per_loss=0):
         self._driver = driver
-        self._id = driver.send("observe", does="record").ok().id
+        does = {"does": "slow", "ms": ms_per_loss} if ms_per_loss else {"does": "record"}
+        self._id = driver.send("observe", **does).ok().id
         self._taken = 0
 
     def _new(self):
@@ -36,6 +40,11 @@ class Listener:
         assert len(events) == len(summaries), events
         assert by_summary.keys() == set(summaries), events
         return [by_summary[summary] for summary in summaries]
+
+    def holds(self, op="events", **fields):
+        """Counts the hold events that were recorded when this request returned."""
+        events = self._driver.send(op, listener=self._id, **fields).field("events")
+        return Counter(f"{e['key']} {e['outcome']}" for e in events if e["event"] == "hold")
 
     def remove(self):
         self._driver.send("unobserve", listener=self._id).ok()
@@ -186,3 +195,95 @@ def bad_listeners_cost_no_lock(trial):
     wait_until("a lock is older than its lease", lambda: server.lock("kept")["age"] > 9000)
     assert kept.release()
     assert hold(driver, "k").release()
+
+
+def lose_at_once(trial, count, ttl):
+    driver = trial.driver(trial.server())
+    listener = Listener(driver)
+    driver.hold_many("k", count, ttl=ttl)
+    driver.freeze()
+    time.sleep(ttl / 1000)
+    driver.thaw()
+
+    def is_over():
+        assert "lock events were dropped" not in trial.log()
+        return listener.holds().total() >= count
+
+    wait_until("each hold has an event", is_over, interval=0.5)
+    assert listener.holds() == Counter(f"k{number} lost" for number in range(count))
+
+
+@scenario(reach=Reach.PACKAGES, load=Load.HEAVY)
+def three_thousand_losses_at_once(trial):
+    lose_at_once(trial, 3000, ttl=6000)
+
+
+@scenario(load=Load.FULL)
+def twenty_thousand_losses_at_once(trial):
+    lose_at_once(trial, 20_000, ttl=15_000)
+
+
+@scenario(reach=Reach.PACKAGES, load=Load.HEAVY)
+def a_slow_listener_costs_events_but_no_lock(trial):
+    server = trial.server()
+    driver = warm_driver(trial, server)
+    Listener(driver, ms_per_loss=50)
+    driver.hold_many("k", ALWAYS_KEPT + 500, ttl=6000)
+    server.call("FLUSHALL")
+    kept = hold(driver, "kept", ttl=6000)
+
+    def drops_events():
+        driver.try_acquire("expires", ttl=500, renew=False).answer()
+        return "lock events were dropped: " in trial.log()
+
+    wait_until("events are dropped", drops_events, interval=0.5)
+    wait_until("a lock is older than its lease", lambda: server.lock("kept")["age"] > 6000)
+    assert kept.release()
+    within(GRACE_S, driver.send("close")).ok()
+    driver.send("exit")
+    assert driver.process.wait(2 * GRACE_S + SLACK_S) == 0
+
+
+@scenario(reach=Reach.PACKAGES, load=Load.URGENT)
+def close_waits_for_the_event_of_a_loss(trial):
+    server = trial.server()
+    driver = warm_driver(trial, server)
+    listener = Listener(driver, ms_per_loss=200)
+    told = hold(driver, "k", ttl=SHORT_MS).lost()
+    server.call("DEL", "k")
+    assert told.field("lost")
+    assert listener.holds("close") == {"k lost": 1}
+
+
+@scenario(reach=Reach.PACKAGES, load=Load.URGENT, unless="wrapped")
+def revoke_waits_for_its_event(trial):
+    driver = InMemory(trial).driver
+    listener = Listener(driver, ms_per_loss=50)
+    hold(driver, "k")
+    assert listener.holds("revoke", key="k") == {"k lost": 1}
+    driver.acquire_all(["a", "b"]).tokens()
+    assert listener.holds("revoke", key="b") == {"k lost": 1, "b lost": 1}
+
+
+def cancel_a_release(trial, driver, server, stores):
+    listener = Listener(driver)
+    lock = hold(driver, "k")
+    server.freeze()
+    driver.send("cancel_release", lock=lock.id, ms=100).ok()
+    server.thaw()
+    wait_until("the lock is free", lambda: not any(each.call("EXISTS", "k") for each in stores))
+    wait_until("the hold has an event", listener.holds)
+    assert listener.holds("close") in ({"k released": 1}, {"k abandoned": 1}), listener.holds()
+    assert "was lost" not in trial.log()
+
+
+@scenario()
+def a_cancelled_release_is_no_loss(trial):
+    server = trial.server()
+    cancel_a_release(trial, warm_driver(trial, server), server, [server])
+
+
+@scenario()
+def a_cancelled_release_is_no_loss_on_a_quorum(trial):
+    quorum = Quorum(trial, nodes=1)
+    cancel_a_release(trial, warm_driver(trial, quorum), quorum.first, quorum.nodes)

@@ -2,19 +2,26 @@
 
 import { addListener, type LockEvent } from "redis-lock-client";
 
-export type Behaviour = "record" | "throw" | "lock" | "block";
+export type Behaviour = "record" | "slow" | "throw" | "lock" | "block";
 
 export interface Observer {
   readonly events: LockEvent[];
   remove(): void;
 }
 
-/** Adds a listener. The behaviour `lock` calls `takeLock` after the first release of `k`. */
-export function observe(does: Behaviour, takeLock: () => Promise<unknown>): Observer {
+/**
+ * Adds a listener. The behaviour `slow` takes `ms` for each loss, and `lock` calls `takeLock` after
+ * the first release of `k`.
+ */
+export function observe(does: Behaviour, ms: number, takeLock: () => Promise<unknown>): Observer {
   const events: LockEvent[] = [];
   let hasLocked = false;
   const listeners: Record<Behaviour, (event: LockEvent) => unknown> = {
     record: (event) => events.push(event),
+    slow(event) {
+      if (event.outcome === "lost") Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+      events.push(event);
+    },
     throw() {
       throw new Error("listener failed on purpose");
     },

@@ -187,6 +187,14 @@ const operations = {
     return { held: await lockOf(request).release() };
   },
 
+  /** Nothing cancels a release, so this only stops waiting for it. */
+  async cancel_release(request: Request) {
+    ended.add(lockOf(request));
+    void lockOf(request).release();
+    await sleep(request.ms);
+    return OK;
+  },
+
   async lost(request: Request) {
     const { signal } = lockOf(request);
     if (!signal.aborted) await once(signal, "abort");
@@ -270,9 +278,9 @@ const operations = {
     return OK;
   },
 
-  async revoke({ key }: Request) {
+  async revoke({ key, listener }: Request) {
     memoryServer().revoke(key);
-    return OK;
+    return eventsOrOk(listener);
   },
 
   async set_reachable({ reachable }: Request) {
@@ -284,14 +292,14 @@ const operations = {
     return { keys: memoryServer().heldKeys() };
   },
 
-  async observe({ id, does }: Request) {
+  async observe({ id, does, ms }: Request) {
     const takeLock = () => withLock(client, "listener", () => {});
-    observers.set(id, observe(does, takeLock));
+    observers.set(id, observe(does, ms, takeLock));
     return OK;
   },
 
   async events({ listener }: Request) {
-    return { events: observers.get(listener)?.events.map(describe) };
+    return eventsOrOk(listener);
   },
 
   async unobserve({ listener }: Request) {
@@ -299,9 +307,9 @@ const operations = {
     return OK;
   },
 
-  async close() {
+  async close(request?: Request) {
     await close(client);
-    return OK;
+    return eventsOrOk(request?.listener);
   },
 
   async disconnect() {
@@ -334,6 +342,10 @@ function memoryServer(): MemoryServer {
 
 function textOf(error: unknown): string {
   return error instanceof Error && error.cause ? `${error}: ${textOf(error.cause)}` : `${error}`;
+}
+
+function eventsOrOk(listener: number | undefined): object {
+  return listener === undefined ? OK : { events: observers.get(listener)?.events.map(describe) };
 }
 
 function describe(event: LockEvent): object {

@@ -5,6 +5,7 @@ import (
 	"log"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"redislock"
 )
@@ -25,9 +26,15 @@ func (r request) observe() {
 	o := &observer{}
 	behaviours := map[string]func(context.Context, redislock.Event){
 		"record": o.record,
-		"throw":  func(context.Context, redislock.Event) { panic("listener failed on purpose") },
-		"lock":   o.lockOnce,
-		"block":  blockOnLoss,
+		"slow": func(ctx context.Context, e redislock.Event) {
+			if e.Outcome == redislock.OutcomeLost {
+				time.Sleep(time.Duration(r.MS) * time.Millisecond)
+			}
+			o.record(ctx, e)
+		},
+		"throw": func(context.Context, redislock.Event) { panic("listener failed on purpose") },
+		"lock":  o.lockOnce,
+		"block": blockOnLoss,
 	}
 	o.remove = locks.AddListener(behaviours[r.Does[0]])
 	observers.Store(r.ID, o)
@@ -36,6 +43,13 @@ func (r request) observe() {
 func (r request) observer() *observer {
 	o, _ := observers.Load(r.Listener)
 	return o.(*observer)
+}
+
+func (r request) eventsOrOK() answer {
+	if r.Listener == 0 {
+		return outcome(nil)
+	}
+	return answer{"events": r.observer().recorded()}
 }
 
 func (o *observer) record(_ context.Context, e redislock.Event) {

@@ -144,6 +144,12 @@ func (r request) perform(ctx context.Context) answer {
 			return outcome(err)
 		}
 		return answer{"held": err == nil}
+	case "cancel_release":
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		go r.anyLock().Release(ctx)
+		time.Sleep(time.Duration(r.MS) * time.Millisecond)
+		return outcome(nil)
 	case "lost":
 		<-r.anyLock().Context().Done()
 		if context.Cause(r.anyLock().Context()) != redislock.ErrLost {
@@ -174,7 +180,10 @@ func (r request) perform(ctx context.Context) answer {
 	case "occupy":
 		return outcome(memory().Occupy(r.Key))
 	case "revoke":
-		return outcome(memory().Revoke(r.Key))
+		if err := memory().Revoke(r.Key); err != nil {
+			return outcome(err)
+		}
+		return r.eventsOrOK()
 	case "set_reachable":
 		memory().SetReachable(r.Reachable)
 		return outcome(nil)
@@ -218,7 +227,7 @@ func (r request) perform(ctx context.Context) answer {
 		if err := locks.Close(); err != nil {
 			log.Print(err)
 		}
-		return outcome(nil)
+		return r.eventsOrOK()
 	case "disconnect":
 		err := client.Close()
 		client, locks = nil, nil

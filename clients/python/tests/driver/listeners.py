@@ -1,6 +1,7 @@
 """The listeners that scenarios add, for both kinds of driver."""
 
 import threading
+import time
 
 from redis_lock_client import HoldEnded, add_listener
 
@@ -28,15 +29,26 @@ class Listeners:
 
     def serve(self, request):
         if request["op"] == "events":
-            return {"events": self.recorded[request["listener"]].copy()}
+            return self.events_or_ok(request)
         if request["op"] == "unobserve":
             self.removers[request["listener"]]()
-        elif request["does"] == "record":
+        elif request["does"] in ("record", "slow"):
             events = self.recorded[request["id"]] = []
-            self.removers[request["id"]] = add_listener(lambda each: events.append(fields_of(each)))
+
+            def record(event):
+                if request["does"] == "slow" and event.outcome == "lost":
+                    time.sleep(request["ms"] / 1000)
+                events.append(fields_of(event))
+
+            self.removers[request["id"]] = add_listener(record)
         else:
             self.removers[request["id"]] = add_listener(getattr(self, request["does"]))
         return OK
+
+    def events_or_ok(self, request):
+        if "listener" not in request:
+            return OK
+        return {"events": self.recorded[request["listener"]].copy()}
 
     def throw(self, _event):
         raise RuntimeError("listener failed on purpose")

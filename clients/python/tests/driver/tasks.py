@@ -129,7 +129,11 @@ class Tasks:
     async def occupy(self, request):
         return control(self.client, request)
 
-    revoke = set_reachable = held_keys = occupy
+    set_reachable = held_keys = occupy
+
+    async def revoke(self, request):
+        control(self.client, request)
+        return self.listeners.events_or_ok(request)
 
     async def observe(self, request):
         return self.listeners.serve(request)
@@ -197,6 +201,13 @@ class Tasks:
         if work.release_error:
             raise work.release_error
         return {"held": work.was_held}
+
+    async def cancel_release(self, request):
+        work = self.work[request["lock"]]
+        work.calls.put_nowait(None)
+        await asyncio.sleep(request["ms"] / 1000)
+        work.task.cancel()
+        return OK
 
     async def lost(self, request):
         work = self.work[request["lock"]]
@@ -297,9 +308,9 @@ class Tasks:
         await AsyncLock(self.client, "k", **{request["setting"]: "soon"}).acquire()
         return OK
 
-    async def close(self, _request):
+    async def close(self, request):
         await aclose(self.client)
-        return OK
+        return self.listeners.events_or_ok(request)
 
     async def disconnect(self, _request):
         # redis-py 5.0.0 has no aclose.

@@ -111,7 +111,11 @@ class Threads:
     def occupy(self, request):
         return control(self.client, request)
 
-    revoke = set_reachable = held_keys = occupy
+    set_reachable = held_keys = occupy
+
+    def revoke(self, request):
+        control(self.client, request)
+        return self.listeners.events_or_ok(request)
 
     def observe(self, request):
         return self.listeners.serve(request)
@@ -149,6 +153,11 @@ class Threads:
 
     def release(self, request):
         return {"held": self.locks[request["lock"]].release()}
+
+    def cancel_release(self, request):
+        threading.Thread(target=self.release, args=(request,), daemon=True).start()
+        time.sleep(request["ms"] / 1000)
+        return OK
 
     def lost(self, request):
         try:
@@ -244,9 +253,9 @@ class Threads:
         Lock(self.client, "k", **{request["setting"]: "soon"}).acquire()
         return OK
 
-    def close(self, _request):
+    def close(self, request):
         close(self.client)
-        return OK
+        return self.listeners.events_or_ok(request)
 
     def disconnect(self, _request):
         for client in self.clients:

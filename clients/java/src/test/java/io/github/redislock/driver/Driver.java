@@ -184,21 +184,35 @@ public final class Driver {
             case "get" -> application.get(request.getString("key"));
             case "blpop" -> application.blpop(request.getString("key"));
             case "occupy" -> memory.occupy(request.getString("key"));
-            case "revoke" -> memory.revoke(request.getString("key"));
+            case "revoke" -> {
+                memory.revoke(request.getString("key"));
+                return eventsOrOk(request);
+            }
             case "set_reachable" -> memory.setReachable(request.getBoolean("reachable"));
             case "held_keys" -> {
                 return Map.of("keys", memory.heldKeys());
             }
             case "observe" -> {
-                Listener listener = new Listener(locks, request.getString("does"));
+                Listener listener =
+                        new Listener(locks, request.getString("does"), request.optLong("ms"));
                 listeners.put(request.getInt("id"), listener);
                 locks.addListener(listener);
             }
             case "events" -> {
-                return Map.of("events", listeners.get(request.getInt("listener")).recorded());
+                return eventsOrOk(request);
             }
             case "unobserve" -> locks.removeListener(listeners.get(request.getInt("listener")));
-            case "close" -> locks.close();
+            case "close" -> {
+                locks.close();
+                return eventsOrOk(request);
+            }
+            case "cancel_release" -> {
+                Holder holder = holders.get(request.getInt("lock"));
+                Thread releasing = holder.thread.submit(Thread::currentThread).get();
+                holder.thread.execute(holder::release);
+                Thread.sleep(request.getLong("ms"));
+                releasing.interrupt();
+            }
             case "disconnect" -> disconnect();
             case "misconfigure" -> {
                 Duration bad = Duration.ofNanos(1000);
@@ -213,6 +227,12 @@ public final class Driver {
             default -> throw new IllegalArgumentException("op: " + op);
         }
         return OK;
+    }
+
+    private Map<String, Object> eventsOrOk(JSONObject request) {
+        return request.has("listener")
+                ? Map.of("events", listeners.get(request.getInt("listener")).recorded())
+                : OK;
     }
 
     private void connect(JSONObject request) throws Exception {

@@ -9,8 +9,10 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Locale;
 import java.util.Optional;
+import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
 
@@ -18,12 +20,14 @@ import java.util.function.Consumer;
 final class Listener implements Consumer<LockEvent> {
     private final RedisLocks locks;
     private final String does;
-    private final List<LockEvent> events = new CopyOnWriteArrayList<>();
+    private final long millisPerLoss;
+    private final Queue<LockEvent> events = new ConcurrentLinkedQueue<>();
     private final AtomicBoolean hasLocked = new AtomicBoolean();
 
-    Listener(RedisLocks locks, String does) {
+    Listener(RedisLocks locks, String does, long millisPerLoss) {
         this.locks = locks;
         this.does = does;
+        this.millisPerLoss = millisPerLoss;
     }
 
     @Override
@@ -31,6 +35,14 @@ final class Listener implements Consumer<LockEvent> {
         LockEvent.Hold.Outcome end = event instanceof LockEvent.Hold hold ? hold.outcome() : null;
         switch (does) {
             case "record" -> events.add(event);
+            case "slow" -> {
+                if (end == LockEvent.Hold.Outcome.LOST) {
+                    new CompletableFuture<>()
+                            .completeOnTimeout(null, millisPerLoss, TimeUnit.MILLISECONDS)
+                            .join();
+                }
+                events.add(event);
+            }
             case "throw" -> throw new IllegalStateException("listener failed on purpose");
             case "lock" -> {
                 boolean isDue = end == LockEvent.Hold.Outcome.RELEASED && event.key().equals("k");
