@@ -15,6 +15,16 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # Features
+//!
+//! No feature is on by default. `cargo doc --all-features` also shows the items that need one.
+//!
+//! | feature | adds |
+//! |---|---|
+//! | `cluster` | `Locks::cluster`, and a `ClusterConnection` for [`Locks::new`] |
+//! | `sentinel` | a `SentinelClient` in a `tokio::sync::Mutex` as the [`Source`] of [`Locks::new`] |
+//! | `testing` | `testing::MemoryServer`, which keeps locks in the memory of a test |
 
 // Each layer uses only those that follow it in this list, which `tests/layers.rs` checks:
 // testing, api, acquire, lease, transport, adapter, runtime, protocol.

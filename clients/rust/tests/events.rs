@@ -115,6 +115,39 @@ async fn a_release_that_is_cancelled_or_never_confirmed_has_one_event() -> Outco
     Ok(())
 }
 
+#[tokio::test(start_paused = true)]
+async fn closing_waits_for_events_on_a_paused_clock() -> Outcome {
+    let locks = MemoryServer::new().locks();
+    locks.add_listener(|_| thread::sleep(SECOND / 50));
+    let events = Recorder::on(&locks);
+    drop(Lock::new("k").acquire(&locks).await?);
+    locks.close().await;
+    let lines: Vec<_> = events.0.try_iter().collect();
+    assert_eq!(lines, ["k granted", "k released elsewhere"]);
+    Ok(())
+}
+
+/// With this many at once, tasks send most of the releases, which thus finish without their callers.
+#[tokio::test(start_paused = true)]
+async fn releases_that_are_cancelled_after_they_took_effect_are_no_losses() -> Outcome {
+    let locks = MemoryServer::new().locks();
+    let mut releases = Vec::new();
+    let events = Recorder::on(&locks);
+    for _ in 0..100 {
+        let guard = Lock::new("k").shared().acquire(&locks).await?;
+        releases.push(Box::pin(guard.release()));
+    }
+    events.expect(&["k granted"; 100]);
+    for release in &mut releases {
+        assert!(release.now_or_never().is_none());
+    }
+    sleep(SECOND).await;
+    drop(releases);
+    locks.close().await;
+    events.expect(&["k released elsewhere"; 100]);
+    Ok(())
+}
+
 #[tokio::test]
 async fn a_release_reports_a_loss_or_a_refusal_on_the_caller() -> Outcome {
     let server = Server::start();
@@ -267,28 +300,58 @@ impl log::Log for Warnings {
     fn flush(&self) {}
 }
 
+fn record_warnings() {
+    // This fails if another test has set the same logger already.
+    let _ = log::set_logger(&WARNINGS);
+    log::set_max_level(log::LevelFilter::Warn);
+}
+
+fn logged(start: &str) -> usize {
+    let warnings = WARNINGS.0.lock().unwrap();
+    let matching = warnings.iter().filter(|line| line.starts_with(start));
+    matching.count()
+}
+
+#[tokio::test]
+async fn a_limit_that_shared_removes_is_logged_once() -> Outcome {
+    record_warnings();
+    let locks = MemoryServer::new().locks();
+    let _semaphore = Lock::new("pool").shared().limit(1);
+    let reader = || Lock::new("pool").limit(1).shared();
+    let _first = reader().acquire(&locks).await?;
+    assert!(reader().try_acquire(&locks).await?.is_some());
+    assert_eq!(logged(r#"lock "pool" has no limit: "#), 1);
+    Ok(())
+}
+
 #[tokio::test]
 async fn pending_events_are_bounded_and_failures_are_logged() -> Outcome {
-    log::set_logger(&WARNINGS).unwrap();
-    log::set_max_level(log::LevelFilter::Warn);
-    let logged = |start: &str| {
-        let warnings = WARNINGS.0.lock().unwrap();
-        let matching = warnings.iter().filter(|line| line.starts_with(start));
-        matching.count()
-    };
+    record_warnings();
     let server = MemoryServer::new();
     let locks = server.locks();
     let (unblock, entered) = block_on_losses(&locks);
-    for round in 0..1100 {
+    let lose_a_lock = async || {
         let _guard = Lock::new("k").acquire(&locks).await?;
         server.revoke("k");
-        if round == 0 {
-            entered.recv_timeout(PATIENCE)?;
+        Outcome::Ok(())
+    };
+    let (mut losses, began) = (0, std::time::Instant::now());
+    let until_one_is_dropped = async {
+        while logged("lock events were dropped: ") == 0 {
+            lose_a_lock().await?;
+            losses += 1;
+            if losses > 1100 {
+                sleep(SECOND / 10).await;
+            }
         }
-    }
+        Outcome::Ok(())
+    };
+    timeout(PATIENCE, until_one_is_dropped).await??;
+    assert!(began.elapsed() >= 5 * SECOND);
+    lose_a_lock().await?;
     assert_eq!(logged("lock events were dropped: "), 1);
     drop(unblock);
-    for _ in 0..1024 {
+    for _ in 1..losses {
         entered.recv_timeout(PATIENCE)?;
     }
 

@@ -147,8 +147,9 @@ async fn readme_locks_on_a_server() -> Outcome {
 
     let lock = Lock::new("order:17").acquire(&locks).await?;
     tokio::select! {
-        () = ship(17, lock.token()) => lock.release().await?,
+        biased;
         () = lock.lost() => println!("stopped"),
+        () = ship(17, lock.token()) => lock.release().await?,
     }
 
     let report = Lock::new("report").ttl(Duration::from_secs(60)).fixed();
@@ -192,8 +193,9 @@ async fn readme_try_and_several_keys() -> Outcome {
     let lock = accounts.acquire_all(&locks).await?;
     let tokens = lock.tokens();
     tokio::select! {
-        () = transfer(tokens["account:9"], tokens["account:4"]) => lock.release().await?,
+        biased;
         () = lock.lost() => println!("stopped"),
+        () = transfer(tokens["account:9"], tokens["account:4"]) => lock.release().await?,
     }
 
     assert!(
@@ -231,8 +233,9 @@ async fn readme_maximum_hold() -> Outcome {
     let job = Lock::new("order:17").hold_at_most(Duration::from_secs(600));
     let lock = job.acquire(&locks).await?;
     tokio::select! {
-        () = ship(17, lock.token()) => lock.release().await?,
+        biased;
         () = lock.lost() => println!("stopped"),
+        () = ship(17, lock.token()) => lock.release().await?,
     }
 
     assert!(!locks.inspect("order:17").await?.is_locked());

@@ -17,7 +17,9 @@ use crate::protocol::{
     decode_quorum_grant, is_no_reply, no_reply, random_id, round_up, slow_link,
 };
 use crate::runtime::timeout_while_running;
-use crate::transport::{CALL_TIMEOUT, Coordinators, Idle, Lane, LocalQueue, Session};
+use crate::transport::{
+    CALL_TIMEOUT, Coordinators, Departure, Idle, Lane, LocalQueue, Route, Session,
+};
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -43,7 +45,7 @@ enum Outcome {
 
 pub(crate) struct QuorumAcquisition<'a> {
     session: &'a Session,
-    coordinators: &'a Coordinators,
+    coordinators: &'a Arc<Coordinators>,
     holder: Holder,
     mode: Mode,
     deadline: Instant,
@@ -60,7 +62,7 @@ pub(crate) struct QuorumAcquisition<'a> {
 impl<'a> QuorumAcquisition<'a> {
     pub(crate) fn new(
         session: &'a Session,
-        coordinators: &'a Coordinators,
+        coordinators: &'a Arc<Coordinators>,
         holder: Holder,
         mode: Mode,
         wait: Duration,
@@ -89,17 +91,19 @@ impl<'a> QuorumAcquisition<'a> {
                 "a quorum cannot keep a limit: two majorities can each see room",
             ));
         }
-        if !self.rest().is_zero() {
+        while !self.rest().is_zero() {
             let key = self.holder.key.clone();
             let place = self.coordinators.queues.join(&key);
-            match timeout_at(self.deadline, place.queue.head.lock()).await {
-                Ok(mut idle) => return self.repeat(&place.queue, &mut idle).await,
-                Err(_) if place.queue.is_contended.load(Ordering::Relaxed) => {
+            let queue = &place.queue;
+            match timeout_at(self.deadline, place.reach_head()).await {
+                Ok(Some(mut idle)) => return queue.lead(self.repeat(queue, &mut idle)).await,
+                Ok(None) => {}
+                Err(_) if queue.is_contended.load(Ordering::Relaxed) && !queue.is_stalled() => {
                     return Err(Error::Busy);
                 }
-                // The wait ended in the local queue, but no coordinator has said that the lock is
-                // taken. Ask one below before reporting the lock as busy.
-                Err(_) => {}
+                // The wait ended in the local queue, but no coordinator has said lately that the
+                // lock is taken. Ask one below before reporting the lock as busy.
+                Err(_) => break,
             }
         }
         self.repeat(&LocalQueue::default(), &mut None).await
@@ -212,10 +216,10 @@ impl<'a> QuorumAcquisition<'a> {
     async fn release_abandoned(&mut self) -> RedisResult<()> {
         let (route, key) = (&self.session.route, &self.holder.key);
         while let Some(owner) = self.abandoned.back() {
-            let slot = route
-                .admit(key, Lane::Release, self.holder.settings.ttl)
-                .await?;
-            slot.send(&route.release(key, owner.as_bytes(), None))
+            let release = route.release(key, owner.as_bytes(), None);
+            let limit = Route::share_of(self.holder.settings.ttl);
+            route
+                .send(key, Lane::Release, limit, || release, drop)
                 .await?;
             self.abandoned.pop_back();
         }
@@ -230,13 +234,11 @@ impl<'a> QuorumAcquisition<'a> {
             1 => ATTEMPT_TIMEOUT,
             _ => (left / untried).clamp(MIN_QUORUM_TIMEOUT, ATTEMPT_TIMEOUT),
         };
-        let reservation = self
-            .coordinators
-            .reserve(None, Lane::Acquisition, limit)
-            .await?;
-        attempt.begin(reservation.index);
-        reservation
-            .send(&attempt.holder.acquire_on_quorum(self.mode, None))
+        let command = attempt.holder.acquire_on_quorum(self.mode, None);
+        let begin = |departure| attempt.begin(departure);
+        let (route, key) = (&self.session.route, &self.holder.key);
+        route
+            .send(key, Lane::Acquisition, limit, || command, begin)
             .await
     }
 
@@ -262,7 +264,10 @@ impl<'a> QuorumAcquisition<'a> {
             waiter.settings.ttl = SHORT_FIRST_LEASE;
         }
         let command = waiter.acquire_on_quorum(self.mode, Some(block));
-        attempt.begin(index);
+        attempt.begin(Departure {
+            sent: Instant::now(),
+            coordinator: index,
+        });
         let reply = tokio::select! {
             biased;
             reply = connection.send(&command) => reply?,
@@ -287,7 +292,7 @@ impl<'a> QuorumAcquisition<'a> {
             sleep(PROBE_INTERVAL).await;
             let info = async {
                 let command = self.session.route.info(key);
-                LockInfo::of_quorum(key, &self.coordinators.probe(index, &command).await?)
+                LockInfo::of_quorum(key, &self.coordinators.probe(index, command).await?)
             };
             suspicious = match info.await {
                 Err(error) if cannot_serve(&error) => return error,
@@ -356,9 +361,9 @@ impl<'a> Attempt<'a> {
         }
     }
 
-    fn begin(&mut self, coordinator: usize) {
+    fn begin(&mut self, Departure { sent, coordinator }: Departure) {
         self.request = Request::InFlight { coordinator };
-        self.sent = Instant::now();
+        self.sent = sent;
         self.is_pending = true;
     }
 
@@ -414,7 +419,7 @@ impl<'a> Attempt<'a> {
             owner,
             settings,
         } = &self.holder;
-        let renew = || route.renew(key, owner, token, settings.ttl);
+        let renew = route.renew(key, owner, token, settings.ttl);
         let last = route
             .retry(key, Lane::Renewal, settings.ttl.min(limit), renew)
             .await?;
@@ -448,7 +453,7 @@ impl<'a> Attempt<'a> {
             settings,
         } = self.holder.clone();
         async move {
-            let command = || route.release(&key, owner.as_bytes(), None);
+            let command = route.release(&key, owner.as_bytes(), None);
             match route
                 .retry(&key, Lane::Release, settings.ttl, command)
                 .await

@@ -19,7 +19,7 @@ use crate::protocol::{
 };
 use crate::runtime::{locked, timeout_while_running};
 use crate::transport::{
-    Backoff, KEY_CHECK_DELAY, Lane, Listener, Session, Subscriber, Transport, Waiter,
+    Backoff, Departure, KEY_CHECK_DELAY, Lane, Listener, Session, Subscriber, Transport, Waiter,
 };
 
 #[derive(Clone, Copy, PartialEq)]
@@ -239,7 +239,7 @@ impl<'a> Acquisition<'a> {
     }
 
     async fn attempt(&mut self) -> (Instant, RedisResult<Reply>) {
-        let (transport, subscriber) = (self.transport, self.subscriber);
+        let subscriber = self.subscriber;
         let (queue, lane) = match self.phase {
             Phase::Trying => (Queue::Skip, Lane::Acquisition),
             Phase::Waiting => {
@@ -252,11 +252,15 @@ impl<'a> Acquisition<'a> {
             Phase::Leaving => (Queue::Leave, Lane::Acquisition),
         };
         let command = self.holder.acquire(&self.id, self.mode, queue);
-        let permit = transport.admit(&self.holder.key, lane).await;
-        let was_pending = mem::replace(&mut self.is_pending, true);
-        let sent = Instant::now();
-        self.first_sent.get_or_insert(sent);
-        let reply = transport.send(permit, &command).await;
+        let (was_pending, mut sent) = (self.is_pending, Instant::now());
+        let on_departure = |departure: Departure| {
+            (self.is_pending, sent) = (true, departure.sent);
+            self.first_sent.get_or_insert(sent);
+        };
+        let (route, key) = (&self.session.route, &self.holder.key);
+        let reply = route
+            .send(key, lane, ATTEMPT_TIMEOUT, || command, on_departure)
+            .await;
         if let Err(error) = &reply
             && self.is_try
             && error.code() == Some("QUIET")
@@ -338,7 +342,7 @@ impl<'a> Acquisition<'a> {
             }
             let release = self.holder.release(grant.token);
             // This rare path is boxed so that it does not enlarge the future of every acquisition.
-            Box::pin(self.session.route.give_up(&self.holder.key, &release)).await?;
+            Box::pin(self.session.route.give_up(&self.holder.key, release)).await?;
             self.start_over().await;
         }
         Ok(None)
@@ -389,9 +393,9 @@ impl Drop for Acquisition<'_> {
         let limit = self.keep.saturating_add(holder.settings.ttl);
         let unfinished = self.unfinished.take();
         self.session.clean_up(&self.runtime, limit, async move {
-            let reply = route.give_up(&holder.key, &withdrawal).await;
+            let reply = route.give_up(&holder.key, withdrawal).await;
             if let Ok(Reply::Granted(token)) = decode_acquire(reply) {
-                let _ = route.give_up(&holder.key, &holder.release(token)).await;
+                let _ = route.give_up(&holder.key, holder.release(token)).await;
             }
             drop(unfinished);
         });

@@ -77,6 +77,7 @@ async fn if_authenticated<C: ConnectionLike>(mut connection: C) -> Option<C> {
     }
 }
 
+/// This needs the feature `sentinel`.
 #[cfg(feature = "sentinel")]
 impl Source<MultiplexedConnection> for tokio::sync::Mutex<redis::sentinel::SentinelClient> {
     async fn reconnect(&self, broken: MultiplexedConnection) -> RedisResult<MultiplexedConnection> {

@@ -104,14 +104,16 @@ impl LockGuard {
         self.lease.end().is_some()
     }
 
-    /// Waits until the lock is lost.
+    /// Waits until the lock is lost. In a `select!`, use `biased` and put this branch first.
+    /// Otherwise the work may take another step after the loss.
     ///
     /// ```no_run
     /// # async fn ship(_token: u64) {}
     /// # async fn example(lock: redis_lock_client::LockGuard) {
     /// tokio::select! {
-    ///     () = ship(lock.token()) => println!("shipped"),
+    ///     biased;
     ///     () = lock.lost() => println!("stopped: somebody else may hold the lock"),
+    ///     () = ship(lock.token()) => println!("shipped"),
     /// }
     /// # }
     /// ```
@@ -152,8 +154,7 @@ impl LockGuard {
             return Err(Error::Invalid("ttl must be 1 to 2^53 - 1 milliseconds"));
         }
         start_task(&self.lease, &self.hold.runtime);
-        let extension = self.lease.renew(Renewal::Extension(ttl));
-        self.lease.while_held(extension).await??;
+        self.lease.renew_now(Renewal::Extension(ttl)).await?;
         let_renewals_run(&self.hold.runtime).await;
         self.lease.check()
     }

@@ -1,6 +1,6 @@
 //! The builder that configures and acquires a lock.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, Once};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -143,8 +143,19 @@ impl Lock {
 
     /// Makes this a shared lock, like the read lock of a read/write lock. Any number of shared
     /// holders can hold it at the same time.
+    ///
+    /// This removes an earlier [`limit`](Self::limit), and logs a warning the first time it does.
     #[must_use]
     pub fn shared(mut self) -> Self {
+        static WARNING: Once = Once::new();
+        if let Mode::Limit { limit, .. } = self.mode {
+            WARNING.call_once(|| {
+                log::warn!(
+                    "lock {:?} has no limit: shared() removes limit({limit}), so call only one of them",
+                    self.key
+                );
+            });
+        }
         self.mode = Mode::Shared;
         self
     }

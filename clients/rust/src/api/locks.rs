@@ -48,6 +48,8 @@ impl Locks {
     /// Connects to a cluster. Reconnections use all settings of `cluster`, such as its
     /// certificates. `node` is a client for any one node, and is used to receive notifications.
     ///
+    /// This needs the feature `cluster`.
+    ///
     /// # Errors
     ///
     /// Fails if the cluster cannot be reached.
@@ -108,8 +110,9 @@ impl Locks {
     /// a task, it must not block there.
     ///
     /// All other events, such as an expired lease or the release of a dropped guard, are delivered
-    /// on a separate thread, where a slow listener delays no renewal. Up to 1,024 events wait for
-    /// that thread, and further ones are dropped with a warning.
+    /// on a separate thread, where a slow listener delays no renewal. If more than 1,024 events wait
+    /// for that thread and the oldest has waited for five seconds, new ones are dropped with a
+    /// warning.
     ///
     /// A panic in a listener is logged, and affects neither the lock nor other listeners. To
     /// acquire a lock from a listener, spawn a task. A listener that owns a clone of this `Locks`
@@ -145,7 +148,7 @@ impl Locks {
     pub async fn inspect(&self, key: &str) -> Result<LockInfo, Error> {
         let route = self.session.route.clone();
         let last = route
-            .retry(key, Lane::Inspection, CALL_TIMEOUT, || route.info(key))
+            .retry(key, Lane::Inspection, CALL_TIMEOUT, route.info(key))
             .await?;
         Ok(match route {
             Route::Server(..) => LockInfo::of_server(key, &last.reply)?,
@@ -173,7 +176,7 @@ impl Locks {
                 release.arg(("REQID", random_id()));
             }
             let last = route
-                .retry(key, Lane::Release, CALL_TIMEOUT, || release.clone())
+                .retry(key, Lane::Release, CALL_TIMEOUT, release)
                 .await?;
             if !decode_held(&last.reply)? {
                 return Ok(released > 0);

@@ -66,7 +66,7 @@ impl Handle {
             owner,
             settings,
         } = &self.holder;
-        let renew = || route.renew(key, owner, self.token, settings.ttl);
+        let renew = route.renew(key, owner, self.token, settings.ttl);
         let last = route.retry(key, Lane::Renewal, CALL_TIMEOUT, renew).await?;
         let validity = route
             .decode_renewal(last.reply, settings.ttl)?

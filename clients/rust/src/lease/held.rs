@@ -20,7 +20,7 @@ use crate::protocol::{
     Error, HoldOutcome, Holder, MIN_BACKOFF, Settings, allowed_ttl, decode_held, is_no_reply,
     round_up, with_ttl,
 };
-use crate::runtime::{locked, timeout_while_running};
+use crate::runtime::{in_task, locked, timeout_while_running};
 use crate::transport::{Lane, Route};
 
 const NOT_HELD: &str = "the server no longer has it";
@@ -52,11 +52,23 @@ struct State {
     is_over: bool,
     is_releasing: bool,
     has_task: bool,
+    release: ReleaseRequests,
     /// The last error of a renewal or release, not counting timeouts.
     cause: Option<RedisError>,
     loss_cause: Option<String>,
     /// The hold's event until it is sent. `None` if there was no listener at the grant.
     report: Option<Box<HoldReport>>,
+}
+
+/// The requests that were sent to release a lock. This outlives a cancelled call of `release`, after
+/// which the guard's drop releases the lock again.
+#[derive(Default)]
+struct ReleaseRequests {
+    /// Whether the server will not remember one of them. Only a plain `LOCK.RELEASE` on a single
+    /// server gets the same reply when it is repeated.
+    is_forgotten: bool,
+    /// Whether such a request preceded the latest one.
+    may_be_done: bool,
 }
 
 /// Why a renewal is sent.
@@ -80,6 +92,7 @@ impl Lease {
                 is_over: false,
                 is_releasing: false,
                 has_task: false,
+                release: ReleaseRequests::default(),
                 cause: None,
                 loss_cause: None,
                 report: None,
@@ -197,9 +210,16 @@ impl Lease {
         self.changed.notify_waiters();
     }
 
+    /// Renews the lease for a caller. A task does the work, because a future that is not polled
+    /// would keep `turn` from the regular renewals.
+    pub(crate) async fn renew_now(self: &Arc<Self>, renewal: Renewal) -> Result<(), Error> {
+        let lease = self.clone();
+        in_task(async move { Ok(lease.while_held(lease.renew(renewal)).await??) }).await
+    }
+
     /// Renews the lease, and retries transient errors. A `Due` renewal has no caller to which it
     /// could return an error, so it retries permanent errors too.
-    pub(crate) async fn renew(&self, renewal: Renewal) -> RedisResult<()> {
+    pub(super) async fn renew(&self, renewal: Renewal) -> RedisResult<()> {
         let _extending = match renewal {
             Renewal::Extension(_) => Some(self.extending.lock().await),
             _ => None,
@@ -307,13 +327,13 @@ impl Lease {
     }
 
     /// Stops renewing the lease in this process without releasing the lock, and returns its handle.
-    pub(crate) async fn export(&self) -> Result<Handle, Error> {
+    pub(crate) async fn export(self: &Arc<Self>) -> Result<Handle, Error> {
         if self.holder.settings.max_hold.is_some() {
             return Err(Error::Invalid(
                 "a lock with hold_at_most cannot be exported",
             ));
         }
-        self.while_held(self.renew(Renewal::Claim)).await??;
+        self.renew_now(Renewal::Claim).await?;
         let _turn = self.while_held(self.turn.lock()).await?;
         let term = self.term().ok_or(Error::Lost)?;
         self.finish();
@@ -335,19 +355,26 @@ impl Lease {
     }
 
     /// Sends a guarded command. It is never retried, because the command may not be safe to repeat.
-    pub(crate) async fn guard(&self, command: &Cmd) -> Result<Value, Error> {
+    pub(crate) async fn guard(self: &Arc<Self>, command: &Cmd) -> Result<Value, Error> {
         let Route::Server(transport, _) = &self.route else {
             return Err(Error::Unsupported(
                 "a quorum cannot guard a write: check the token where the data is stored",
             ));
         };
-        let permit = self
-            .while_held(transport.admit(&self.holder.key, Lane::Release))
-            .await?;
-        match transport
-            .send(permit, &self.holder.guard(self.token, command))
-            .await
-        {
+        let command = self.holder.guard(self.token, command);
+        let reply = if let Some(permit) = transport.admit_inline(&self.holder.key, Lane::Release) {
+            self.check()?;
+            transport.send(permit, &command).await
+        } else {
+            let (lease, transport) = (self.clone(), transport.clone());
+            in_task(Box::pin(async move {
+                let permit = transport.admit(&lease.holder.key, Lane::Release);
+                let permit = lease.while_held(permit).await?;
+                Ok::<_, Error>(transport.send(permit, &command).await)
+            }))
+            .await?
+        };
+        match reply {
             Err(error) if error.code() == Some("NOTHELD") => {
                 self.deny();
                 Err(Error::Lost)
@@ -396,13 +423,9 @@ impl Lease {
 
     /// Releases the lock. During the minimum hold, it instead shortens the lease to end with that
     /// hold. Returns whether the lock was still held.
-    async fn send_release(&self, token: Option<u64>) -> RedisResult<bool> {
-        let Holder { key, owner, .. } = &self.holder;
-        let is_remembered = !self.route.is_quorum() && self.hold_left().is_zero();
-        let command = || match self.hold_left() {
-            Duration::ZERO => self.route.release(key, owner.as_bytes(), token),
-            rest => self.route.renew(key, owner, self.token, rest),
-        };
+    async fn send_release(self: &Arc<Self>, token: Option<u64>) -> RedisResult<bool> {
+        let (key, lease) = (&self.holder.key, self.clone());
+        let command = move || lease.release_request(token);
         let note = |error| locked(&self.state).cause = Some(error);
         let last = match self
             .route
@@ -414,11 +437,21 @@ impl Lease {
             Err(error) if allowed_ttl(&error, self.holder.settings).is_some() => return Ok(true),
             last => last?,
         };
-        // A retry may find the lock gone because an earlier attempt freed it, which is no loss. A
-        // single server remembers a plain `LOCK.RELEASE` and repeats its reply, so that case needs
-        // no guess.
-        let may_have_freed = last.is_repeat && !is_remembered && self.hold_left().is_zero();
+        // The lock may be gone because an earlier request freed it, which is no loss.
+        let may_have_freed = locked(&self.state).release.may_be_done && self.hold_left().is_zero();
         Ok(decode_held(&last.reply)? || may_have_freed)
+    }
+
+    /// Builds a request that is about to be sent for the release, and records that.
+    fn release_request(&self, token: Option<u64>) -> Cmd {
+        let (Holder { key, owner, .. }, rest) = (&self.holder, self.hold_left());
+        let release = &mut locked(&self.state).release;
+        release.may_be_done = release.is_forgotten;
+        release.is_forgotten |= self.route.is_quorum() || !rest.is_zero();
+        match rest {
+            Duration::ZERO => self.route.release(key, owner.as_bytes(), token),
+            rest => self.route.renew(key, owner, self.token, rest),
+        }
     }
 
     fn hold_left(&self) -> Duration {
@@ -444,6 +477,8 @@ impl Lease {
         if !mem::replace(&mut state.is_over, true) {
             state.loss_cause = Some(cause.to_string());
             let report = state.report.take();
+            // Another thread may see the loss and close the session before the event is deferred.
+            let _announced = report.as_ref().map(|report| report.events.announce());
             drop(state);
             self.loss.notify_waiters();
             log::warn!("lock {:?} was lost: {cause}", self.holder.key);

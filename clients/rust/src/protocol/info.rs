@@ -31,6 +31,8 @@ pub struct HolderInfo {
     pub token: Option<u64>,
     /// The time left of the lease. `None` if it never expires.
     pub ttl: Option<Duration>,
+    /// How many permits of a semaphore the holder has. It is 1 for any other lock.
+    pub permits: u32,
     pub(crate) owner_bytes: Vec<u8>,
     /// The owner's re-entry count on the server, which is the number of releases needed to evict
     /// it.
@@ -89,6 +91,7 @@ impl HolderInfo {
             owner: String::from_utf8_lossy(&owner).into_owned(),
             token: grant.get("token")?,
             ttl: grant.ttl()?,
+            permits: grant.get::<Option<_>>("permits")?.unwrap_or(1),
             owner_bytes: owner,
             holds: 1,
         })

@@ -23,14 +23,16 @@ pub(super) fn execute(table: &mut Table, command: &Cmd, now: Instant) -> RedisRe
         _ => "0".into(),
     });
     let words: Vec<_> = words.collect();
-    let mut end_after = |key, owner, token, ttl| {
-        let exists = table.end_at(key, owner, number(token)?, now + ttl);
-        Ok(Value::Int(exists.map_or(-1, i64::from)))
-    };
+    let reply = |exists: Option<bool>| Ok(Value::Int(exists.map_or(-1, i64::from)));
     match words.iter().map(AsRef::as_ref).collect::<Vec<_>>()[..] {
-        ["LOCK.RENEW", key, owner, ttl, "TOKEN", token] => end_after(key, owner, token, time(ttl)?),
-        ["LOCK.RELEASE", key, owner, "TOKEN", token, ..] => {
-            end_after(key, owner, token, Duration::ZERO)
+        ["LOCK.RENEW", key, owner, ttl, "TOKEN", token] => {
+            reply(table.end_at(key, owner, number(token)?, now + time(ttl)?))
+        }
+        ["LOCK.RELEASE", key, owner, "TOKEN", token] => {
+            reply(table.release(key, owner, number(token)?, now))
+        }
+        ["LOCK.RELEASE", key, owner, "TOKEN", token, "REQID", _] => {
+            reply(table.end_at(key, owner, number(token)?, now))
         }
         [
             "LOCK.ACQUIRE",
@@ -111,6 +113,7 @@ fn describe(entry: &Entry, now: Instant) -> Value {
             ("owner", text(&hold.request.owner)),
             ("token", integer(hold.token)),
             ("ttl", ttl(hold.end)),
+            ("permits", integer(hold.request.permits())),
         ])
     });
     let mode = match entry.holds.first() {

@@ -8,10 +8,13 @@ mod replies;
 mod table;
 
 use std::fmt;
+use std::sync::{Arc, Mutex, Weak};
 
 use self::backend::Backend;
 use crate::api::Locks;
-use crate::transport::Session;
+use crate::protocol::GRACE;
+use crate::runtime::locked;
+use crate::transport::{Events, Session};
 
 /// An in-memory replacement for a server with the redis-lock module. It opens no socket and needs
 /// no closing. It follows tokio's clock, even when that clock is paused.
@@ -33,7 +36,7 @@ use crate::transport::Session;
 /// # }
 /// ```
 #[derive(Clone, Default)]
-pub struct MemoryServer(Backend);
+pub struct MemoryServer(Backend, Arc<Mutex<Vec<Weak<Events>>>>);
 
 impl MemoryServer {
     /// Creates a server that is reachable and has no locks.
@@ -46,7 +49,11 @@ impl MemoryServer {
     /// another process.
     #[must_use]
     pub fn locks(&self) -> Locks {
-        Locks::with(Session::new(self.0.clone()))
+        let session = Session::new(self.0.clone());
+        let mut all_events = locked(&self.1);
+        all_events.retain(|events| events.strong_count() > 0);
+        all_events.push(Arc::downgrade(&session.events));
+        Locks::with(session)
     }
 
     /// Makes another client hold the key exclusively until [`revoke`](Self::revoke) is called.
@@ -61,7 +68,8 @@ impl MemoryServer {
     }
 
     /// Ends every hold on the key, and gives it to the next waiter. Unlike on a real server, the
-    /// holders are told of the loss before this returns.
+    /// holders are told of the loss before this returns. So are their listeners, unless those take
+    /// more than a second.
     ///
     /// # Panics
     ///
@@ -70,6 +78,10 @@ impl MemoryServer {
     pub fn revoke(&self, key: &str) {
         let was_held = self.0.revoke(key);
         assert!(was_held, "cannot revoke {key:?}: nobody holds it");
+        let all_events = locked(&self.1).clone();
+        for events in all_events.iter().filter_map(Weak::upgrade) {
+            events.flush_blocking(GRACE);
+        }
     }
 
     /// Begins or ends an outage. While the server is unreachable, every request fails with a

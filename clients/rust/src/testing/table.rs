@@ -10,6 +10,7 @@ use crate::protocol::{Mode, Queue, Reply};
 
 /// The most requests that one owner may have in the queue of one lock, as on a real server.
 const MAX_PLACES: usize = 100;
+const RELEASE_MEMORY: Duration = Duration::from_secs(30);
 
 #[derive(Clone)]
 pub(super) struct Request {
@@ -19,7 +20,7 @@ pub(super) struct Request {
 }
 
 impl Request {
-    fn permits(&self) -> u64 {
+    pub(super) fn permits(&self) -> u64 {
         match self.mode {
             Mode::Limit { permits, .. } => permits.into(),
             Mode::Exclusive | Mode::Shared => 1,
@@ -102,6 +103,8 @@ pub(super) struct Table {
     /// The ids of withdrawn requests. They are remembered because a withdrawal can arrive before
     /// the request that it withdraws.
     withdrawn: BTreeSet<String>,
+    /// When each recent hold was released, with its token and owner.
+    released: VecDeque<(Instant, u64, String)>,
     /// The undelivered notifications of each channel. Each is the id of a queued request that has
     /// been granted.
     messages: BTreeMap<String, VecDeque<String>>,
@@ -259,6 +262,29 @@ impl Table {
         let mut holds = self.entries.get_mut(key)?.holds.iter_mut();
         let hold = holds.find(|hold| hold.token == token && hold.request.owner == owner);
         Some(hold.map(|hold| hold.end = Some(end)).is_some())
+    }
+
+    /// Releases a hold. Like the module, this gives the same answer to a copy of the request, which
+    /// follows when a call of `release` is cancelled.
+    pub(super) fn release(
+        &mut self,
+        key: &str,
+        owner: &str,
+        token: u64,
+        now: Instant,
+    ) -> Option<bool> {
+        let expired = self
+            .released
+            .partition_point(|(time, ..)| *time + RELEASE_MEMORY <= now);
+        self.released.drain(..expired);
+        let exists = self.end_at(key, owner, token, now);
+        if exists == Some(true) {
+            self.released.push_back((now, token, owner.to_owned()));
+            return exists;
+        }
+        let mut released = self.released.iter();
+        let is_copy = released.any(|(_, earlier, name)| *earlier == token && name == owner);
+        is_copy.then_some(true).or(exists)
     }
 
     /// Ends all holds of a key, and returns their tokens.

@@ -17,7 +17,7 @@ use super::room::{Lane, Room, Ticket};
 use super::ttl_limit::TtlLimit;
 use crate::adapter::{Connection, Dialer};
 use crate::protocol::{ATTEMPT_TIMEOUT, Fields, cannot_serve, is_full, no_reply};
-use crate::runtime::{timeout_while_running, within};
+use crate::runtime::{in_task, timeout_while_running, within};
 
 /// Limits the concurrent probes per coordinator. If a node is silent, each probe takes the
 /// coordinator's whole node timeout, so probes for many keys could use up all connections.
@@ -44,7 +44,7 @@ pub(crate) struct Coordinators {
 /// request on the coordinator.
 pub(crate) struct Reservation<'a> {
     coordinators: &'a Coordinators,
-    pub(crate) index: usize,
+    pub(super) index: usize,
     lane: Lane,
     limit: Duration,
     connection: Box<dyn Connection>,
@@ -103,7 +103,7 @@ impl Coordinators {
 
     /// Waits for a free connection to the coordinator `fixed`, or to the current one if that is
     /// `None`. `limit` is the timeout for connecting, and separately for the reply.
-    pub(crate) async fn reserve(
+    pub(super) async fn reserve(
         &self,
         fixed: Option<usize>,
         lane: Lane,
@@ -112,31 +112,52 @@ impl Coordinators {
         let choose = || fixed.unwrap_or_else(|| self.current());
         loop {
             let index = choose();
-            let coordinator = &self.all[index];
             let report = |error: &_| self.report(index, error);
-            let ticket = coordinator.enter(lane, limit).await.inspect_err(report)?;
-            if index != choose() {
-                continue;
+            let ticket = self.all[index].enter(lane, limit).await;
+            let ticket = ticket.inspect_err(report)?;
+            if index == choose() {
+                return self.connect(index, ticket, lane, limit).await;
             }
-            let began = Instant::now();
-            let (connection, ticket) = within(limit, coordinator.pool.take(ticket))
-                .await
-                .inspect_err(|_| self.outage.note_failure(began))
-                .inspect_err(report)?;
-            return Ok(Reservation {
-                coordinators: self,
-                index,
-                lane,
-                limit,
-                connection,
-                _ticket: ticket,
-            });
         }
+    }
+
+    /// Returns the current coordinator and a ticket for it, if the caller's own future may send a
+    /// request.
+    pub(super) fn enter_inline(&self) -> Option<(usize, Ticket)> {
+        let index = self.current();
+        Some((index, self.all[index].room.enter_inline()?))
+    }
+
+    pub(super) async fn connect(
+        &self,
+        index: usize,
+        ticket: Ticket,
+        lane: Lane,
+        limit: Duration,
+    ) -> RedisResult<Reservation<'_>> {
+        let began = Instant::now();
+        let (connection, ticket) = within(limit, self.all[index].pool.take(ticket))
+            .await
+            .inspect_err(|_| self.outage.note_failure(began))
+            .inspect_err(|error| self.report(index, error))?;
+        Ok(Reservation {
+            coordinators: self,
+            index,
+            lane,
+            limit,
+            connection,
+            _ticket: ticket,
+        })
     }
 
     /// Sends an inspection to one coordinator. If it fails, the other pending probes of that
     /// coordinator fail too, instead of timing out one after the other.
-    pub(crate) async fn probe(&self, index: usize, command: &Cmd) -> RedisResult<Value> {
+    pub(crate) async fn probe(self: &Arc<Self>, index: usize, command: Cmd) -> RedisResult<Value> {
+        let coordinators = self.clone();
+        in_task(async move { coordinators.probe_in_turn(index, &command).await }).await
+    }
+
+    async fn probe_in_turn(&self, index: usize, command: &Cmd) -> RedisResult<Value> {
         let coordinator = &self.all[index];
         let attempt = async {
             let _turn = coordinator.probes.acquire().await;

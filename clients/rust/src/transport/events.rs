@@ -11,12 +11,16 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use tokio::runtime::Handle;
-use tokio::sync::Notify;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
 use crate::protocol::Event;
 use crate::runtime::locked;
 
-const MAX_PENDING: usize = 1024;
+/// This many events may always wait. More are kept only until the oldest is `OVERDUE`, so a burst
+/// of losses reaches a quick listener whole.
+const ALWAYS_KEPT: usize = 1024;
+const OVERDUE: Duration = Duration::from_secs(5);
 const DROP_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How long the background thread waits for another event before it exits. Without this wait,
@@ -40,17 +44,34 @@ pub(crate) struct Events {
     listeners: Mutex<Option<Listeners>>,
     queue: Mutex<Queue>,
     has_pending: Condvar,
-    drained: Notify,
+    drained: Condvar,
 }
 
 #[derive(Default)]
 struct Queue {
-    pending: VecDeque<(Option<Handle>, Delivery)>,
-    /// The number of events that are pending or are being delivered.
+    pending: VecDeque<Pending>,
+    /// The number of events that are announced, are pending or are being delivered.
     unfinished: usize,
+    /// When the event that is being delivered was deferred.
+    current: Option<Instant>,
     has_thread: bool,
     dropped: u64,
     last_drop_warning: Option<Instant>,
+}
+
+struct Pending {
+    deferred: Instant,
+    runtime: Option<Handle>,
+    delivery: Delivery,
+}
+
+/// Makes [`Events::flush`] wait for an event that is about to be deferred.
+pub(crate) struct Announcement(Arc<Events>);
+
+impl Drop for Announcement {
+    fn drop(&mut self) {
+        self.0.finish(&mut locked(&self.0.queue));
+    }
 }
 
 impl Events {
@@ -95,6 +116,11 @@ impl Events {
         }
     }
 
+    pub(crate) fn announce(self: &Arc<Self>) -> Announcement {
+        locked(&self.queue).unfinished += 1;
+        Announcement(self.clone())
+    }
+
     /// Runs `delivery` on the background thread, or drops it if the queue is full. The thread
     /// enters `runtime` for the delivery, so that a listener can spawn tasks.
     pub(crate) fn defer(
@@ -103,9 +129,13 @@ impl Events {
         delivery: impl FnOnce(&Self) + Send + 'static,
     ) {
         let mut queue = locked(&self.queue);
-        let mut dropped = None;
-        if queue.pending.len() < MAX_PENDING {
-            queue.pending.push_back((runtime, Box::new(delivery)));
+        let (mut dropped, deferred) = (None, Instant::now());
+        if queue.has_room(deferred) {
+            queue.pending.push_back(Pending {
+                deferred,
+                runtime,
+                delivery: Box::new(delivery),
+            });
             queue.unfinished += 1;
         } else {
             dropped = queue.count_drop();
@@ -129,32 +159,53 @@ impl Events {
         }
     }
 
-    /// Waits until the background thread has delivered all deferred events.
-    pub(super) async fn flush(&self) {
-        loop {
-            let drained = self.drained.notified();
-            if locked(&self.queue).unfinished == 0 {
-                return;
-            }
-            drained.await;
+    /// Waits until the background thread has delivered all deferred events, or until `deadline`.
+    ///
+    /// That thread works in real time, while a paused tokio clock would skip any timeout at once.
+    /// Tokio does not advance such a clock while a blocking task runs.
+    pub(super) async fn flush(self: &Arc<Self>, deadline: Instant) {
+        if locked(&self.queue).unfinished > 0 {
+            let events = self.clone();
+            let flushed = spawn_blocking(move || events.block_until_drained(deadline));
+            // The timeout matters if all of tokio's blocking threads are busy.
+            let _ = timeout(deadline.saturating_duration_since(Instant::now()), flushed).await;
         }
     }
 
+    /// Like `flush`, but blocks this thread. `limit` counts from when the oldest undelivered event
+    /// was deferred, so a listener that never returns delays only the first call.
+    #[cfg(feature = "testing")]
+    pub(crate) fn flush_blocking(&self, limit: Duration) {
+        let oldest = locked(&self.queue).current.unwrap_or_else(Instant::now);
+        self.block_until_drained(oldest + limit);
+    }
+
+    fn block_until_drained(&self, deadline: Instant) {
+        let left = deadline.saturating_duration_since(Instant::now());
+        let is_busy = |queue: &mut Queue| queue.unfinished > 0;
+        let queue = locked(&self.queue);
+        drop(self.drained.wait_timeout_while(queue, left, is_busy));
+    }
+
     fn deliver_pending(&self) {
-        while let Some((runtime, delivery)) = self.next_pending() {
-            let _context = runtime.as_ref().map(Handle::enter);
-            delivery(self);
+        while let Some(next) = self.next_pending() {
+            let _context = next.runtime.as_ref().map(Handle::enter);
+            (next.delivery)(self);
             let mut queue = locked(&self.queue);
-            queue.unfinished -= 1;
-            if queue.unfinished == 0 {
-                drop(queue);
-                self.drained.notify_waiters();
-            }
+            queue.current = None;
+            self.finish(&mut queue);
+        }
+    }
+
+    fn finish(&self, queue: &mut Queue) {
+        queue.unfinished -= 1;
+        if queue.unfinished == 0 {
+            self.drained.notify_all();
         }
     }
 
     /// Waits for the next event. Returns `None`, and unregisters the thread, after the idle time.
-    fn next_pending(&self) -> Option<(Option<Handle>, Delivery)> {
+    fn next_pending(&self) -> Option<Pending> {
         let is_empty = |queue: &mut Queue| queue.pending.is_empty();
         let (mut queue, _) = self
             .has_pending
@@ -162,11 +213,19 @@ impl Events {
             .unwrap_or_else(PoisonError::into_inner);
         let next = queue.pending.pop_front();
         queue.has_thread = next.is_some();
+        queue.current = next.as_ref().map(|next| next.deferred);
+        if queue.pending.is_empty() {
+            queue.pending.shrink_to(ALWAYS_KEPT);
+        }
         next
     }
 }
 
 impl Queue {
+    fn has_room(&self, now: Instant) -> bool {
+        self.pending.len() < ALWAYS_KEPT || now < self.pending[0].deferred + OVERDUE
+    }
+
     /// Counts a dropped event. Returns the total if a warning is due.
     fn count_drop(&mut self) -> Option<u64> {
         self.dropped += 1;

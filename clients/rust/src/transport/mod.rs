@@ -25,7 +25,7 @@ pub use events::ListenerId;
 pub(crate) use key_check::KEY_CHECK_DELAY;
 pub(crate) use local_queue::{Idle, LocalQueue};
 pub(crate) use room::Lane;
-pub(crate) use route::{CALL_TIMEOUT, Route};
+pub(crate) use route::{CALL_TIMEOUT, Departure, Route};
 pub(crate) use server::Transport;
 pub(crate) use session::Session;
 pub(crate) use subscriber::{Listener, Subscriber, Waiter};

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::room::Lane;
 use super::route::Route;
+use crate::protocol::ATTEMPT_TIMEOUT;
 use crate::runtime::locked;
 
 /// How long releases are repeated. TCP retransmissions can deliver a request long after a partition
@@ -103,9 +104,10 @@ impl Entry {
     /// Sends the release once, unless the entry has expired.
     pub(super) async fn release(self, route: &Route) -> RedisResult<()> {
         if Instant::now() < self.end {
-            let slot = route.admit(&self.key, Lane::Release, REPEAT_FOR).await?;
             let command = route.release(&self.key, self.owner.as_bytes(), None);
-            slot.send(&command).await?;
+            route
+                .send(&self.key, Lane::Release, ATTEMPT_TIMEOUT, || command, drop)
+                .await?;
         }
         Ok(())
     }

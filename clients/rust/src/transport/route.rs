@@ -1,6 +1,6 @@
 //! Offers one interface for the requests of a held lock, whether it is on a server or on a quorum.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use redis::{Cmd, RedisError, RedisResult, Value};
@@ -16,7 +16,7 @@ use crate::protocol::{
     ATTEMPT_TIMEOUT, GRACE, MAX_TIME, MIN_QUORUM_TIMEOUT, cannot_serve, decode_held, hides_cause,
     is_transient, milliseconds, no_reply, request, timed_out,
 };
-use crate::runtime::timeout_while_running;
+use crate::runtime::{in_task, timeout_while_running};
 
 /// How long a call is retried if neither a wait nor a lease limits its time.
 pub(crate) const CALL_TIMEOUT: Duration = ATTEMPT_TIMEOUT.saturating_add(GRACE);
@@ -35,10 +35,42 @@ pub(crate) enum Slot<'a> {
 }
 
 impl Slot<'_> {
+    fn departure(&self) -> Departure {
+        Departure {
+            sent: Instant::now(),
+            coordinator: match self {
+                Self::Server(..) => 0,
+                Self::Quorum(reservation) => reservation.index,
+            },
+        }
+    }
+
     pub(crate) async fn send(self, command: &Cmd) -> RedisResult<Value> {
         match self {
             Self::Server(transport, permit) => transport.send(permit, command).await,
             Self::Quorum(reservation) => Box::pin(reservation.send(command)).await,
+        }
+    }
+}
+
+/// When a request was sent, and over a quorum also to which coordinator.
+#[derive(Clone, Copy)]
+pub(crate) struct Departure {
+    pub(crate) sent: Instant,
+    pub(crate) coordinator: usize,
+}
+
+/// Passes the departure of a request from its task to the caller. It does so on drop, because a
+/// cancelled caller must know whether there is anything to undo.
+struct DepartureReport<F: FnMut(Departure)> {
+    departure: Arc<OnceLock<Departure>>,
+    on_departure: F,
+}
+
+impl<F: FnMut(Departure)> Drop for DepartureReport<F> {
+    fn drop(&mut self) {
+        if let Some(departure) = self.departure.get() {
+            (self.on_departure)(*departure);
         }
     }
 }
@@ -101,7 +133,7 @@ impl Route {
     /// Waits until the renewal of a held lock may be sent, and warns if that takes too long for its
     /// `ttl`.
     pub(crate) async fn admit_renewal(&self, key: &str, ttl: Duration) -> RedisResult<Slot<'_>> {
-        let slot = self.admit(key, Lane::Renewal, ttl);
+        let slot = self.admit(key, Lane::Renewal, Self::share_of(ttl));
         match self {
             Self::Server(transport, _) => {
                 let outage = transport.outage_of(key);
@@ -111,21 +143,63 @@ impl Route {
         }
     }
 
-    /// Waits until a request may be sent. A coordinator gets a quarter of the `available` time to
-    /// answer, which leaves time to try the next one.
-    pub(crate) async fn admit(
-        &self,
-        key: &str,
-        lane: Lane,
-        available: Duration,
-    ) -> RedisResult<Slot<'_>> {
+    /// A coordinator gets a quarter of the `available` time to answer, which leaves time to try the
+    /// next one.
+    pub(crate) fn share_of(available: Duration) -> Duration {
+        (available / 4).clamp(MIN_QUORUM_TIMEOUT, ATTEMPT_TIMEOUT)
+    }
+
+    /// Waits until a request may be sent. Only the package's tasks may wait here.
+    async fn admit(&self, key: &str, lane: Lane, limit: Duration) -> RedisResult<Slot<'_>> {
         Ok(match self {
             Self::Server(transport, _) => Slot::Server(transport, transport.admit(key, lane).await),
             Self::Quorum(coordinators) => {
-                let limit = (available / 4).clamp(MIN_QUORUM_TIMEOUT, ATTEMPT_TIMEOUT);
                 Slot::Quorum(Box::pin(coordinators.reserve(None, lane, limit)).await?)
             }
         })
+    }
+
+    /// Sends a request once. `limit` is the timeout of a coordinator, and `command` is called just
+    /// before sending. If the request was sent, `on_departure` is called by the time this future
+    /// finishes or is dropped.
+    ///
+    /// The application may stop polling this future at any time. So unless its lane has plenty of
+    /// room, a task waits for the request's turn and for its reply.
+    pub(crate) async fn send(
+        &self,
+        key: &str,
+        lane: Lane,
+        limit: Duration,
+        command: impl FnOnce() -> Cmd + Send + 'static,
+        mut on_departure: impl FnMut(Departure),
+    ) -> RedisResult<Value> {
+        let slot = match self {
+            Self::Server(transport, _) => transport
+                .admit_inline(key, lane)
+                .map(|permit| Slot::Server(transport, permit)),
+            Self::Quorum(quorum) => match quorum.enter_inline() {
+                Some((index, ticket)) => Some(Slot::Quorum(
+                    Box::pin(quorum.connect(index, ticket, lane, limit)).await?,
+                )),
+                None => None,
+            },
+        };
+        if let Some(slot) = slot {
+            on_departure(slot.departure());
+            return slot.send(&command()).await;
+        }
+        let report = DepartureReport {
+            departure: Arc::default(),
+            on_departure,
+        };
+        let (route, key, departure) = (self.clone(), key.to_owned(), report.departure.clone());
+        // The work is boxed here so that it does not enlarge the future of every request.
+        in_task(Box::pin(async move {
+            let slot = route.admit(&key, lane, limit).await?;
+            departure.get_or_init(|| slot.departure());
+            slot.send(&command()).await
+        }))
+        .await
     }
 
     /// Sends a request, and retries transient errors until `limit` is over.
@@ -134,9 +208,9 @@ impl Route {
         key: &str,
         lane: Lane,
         limit: Duration,
-        command: impl Fn() -> Cmd,
+        command: Cmd,
     ) -> RedisResult<Retried> {
-        let mut cause = None;
+        let (mut cause, command) = (None, move || command);
         let attempts = self.repeat(key, lane, limit, command, |error| cause = Some(error));
         let outcome = timeout_while_running(limit, attempts).await;
         outcome.unwrap_or_else(|| Err(self.explain(key, cause)))
@@ -149,25 +223,14 @@ impl Route {
         key: &str,
         lane: Lane,
         available: Duration,
-        command: impl Fn() -> Cmd,
+        command: impl FnOnce() -> Cmd + Clone + Send + 'static,
         mut note: impl FnMut(RedisError),
     ) -> RedisResult<Retried> {
-        let (mut backoff, mut was_sent) = (self.backoff(), false);
-        let mut had_failure = false;
+        let (mut backoff, limit) = (self.backoff(), Self::share_of(available));
+        let (mut requests, mut sent, mut had_failure) = (0_u64, Instant::now(), false);
         loop {
-            let attempt = async {
-                let slot = self.admit(key, lane, available).await?;
-                let is_repeat = std::mem::replace(&mut was_sent, true);
-                let sent = Instant::now();
-                let reply = slot.send(&command()).await?;
-                Ok(Retried {
-                    reply,
-                    sent,
-                    is_repeat,
-                    had_failure,
-                })
-            };
-            match attempt.await {
+            let count = |departure: Departure| (requests, sent) = (requests + 1, departure.sent);
+            match self.send(key, lane, limit, command.clone(), count).await {
                 Err(error) if self.may_retry(&error) => {
                     had_failure = true;
                     if !error.is_timeout() {
@@ -175,14 +238,21 @@ impl Route {
                     }
                     sleep(backoff.next()).await;
                 }
-                outcome => return outcome,
+                reply => {
+                    return Ok(Retried {
+                        reply: reply?,
+                        sent,
+                        is_repeat: requests > 1,
+                        had_failure,
+                    });
+                }
             }
         }
     }
 
     /// Sends a release or a withdrawal from the queue, and retries until the future is dropped.
-    pub(crate) async fn give_up(&self, key: &str, command: &Cmd) -> RedisResult<Value> {
-        let attempts = self.repeat(key, Lane::Release, MAX_TIME, || command.clone(), drop);
+    pub(crate) async fn give_up(&self, key: &str, command: Cmd) -> RedisResult<Value> {
+        let attempts = self.repeat(key, Lane::Release, MAX_TIME, move || command, drop);
         Ok(attempts.await?.reply)
     }
 

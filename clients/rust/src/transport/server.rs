@@ -40,10 +40,16 @@ fn capacity(lane: Lane) -> usize {
     }
 }
 
+/// The most requests that the callers' own futures may send, over all lanes. A connection of
+/// redis-rs has a channel of 50 requests, and a future that waits for room in it keeps that room
+/// until it is polled again.
+const MAX_INLINE: usize = 32;
+
 /// Permission to have one request in flight.
 pub(crate) struct Permit {
     server: usize,
     _room: OwnedSemaphorePermit,
+    _inline: Option<OwnedSemaphorePermit>,
 }
 
 #[derive(Default)]
@@ -70,6 +76,7 @@ pub(crate) struct Transport {
     pub(super) ttl_limit: TtlLimit,
     pub(super) backlog: Backlog,
     lanes: Mutex<BTreeMap<(usize, Lane), Arc<Semaphore>>>,
+    inline: Arc<Semaphore>,
     lookups: Mutex<Lookups>,
     outages: Mutex<BTreeMap<usize, Arc<Outage>>>,
 }
@@ -82,6 +89,7 @@ impl Transport {
             ttl_limit: TtlLimit::default(),
             backlog: Backlog::default(),
             lanes: Mutex::default(),
+            inline: Arc::new(Semaphore::new(MAX_INLINE)),
             lookups: Mutex::new(Lookups {
                 runtime: Handle::try_current().ok(),
                 ..Lookups::default()
@@ -91,16 +99,38 @@ impl Transport {
     }
 
     /// Waits until a request of this lane may be sent. Requests are admitted in order of arrival.
+    /// Only the package's tasks may wait here, because a future that is not polled would keep its
+    /// permit.
     pub(crate) async fn admit(&self, key: &str, lane: Lane) -> Permit {
+        let (server, room) = self.room(key, lane);
+        Permit {
+            server,
+            _room: room.acquire_owned().await.expect("lanes are never closed"),
+            _inline: None,
+        }
+    }
+
+    /// Admits a request that the caller's own future sends, unless the lane is half full. The other
+    /// half stays available however many of those futures are never polled again.
+    pub(crate) fn admit_inline(&self, key: &str, lane: Lane) -> Option<Permit> {
+        let (server, room) = self.room(key, lane);
+        if room.available_permits() <= capacity(lane) / 2 {
+            return None;
+        }
+        Some(Permit {
+            server,
+            _inline: Some(self.inline.clone().try_acquire_owned().ok()?),
+            _room: room.try_acquire_owned().ok()?,
+        })
+    }
+
+    fn room(&self, key: &str, lane: Lane) -> (usize, Arc<Semaphore>) {
         let server = self.adapter.server_of(key);
         let room = locked(&self.lanes)
             .entry((server, lane))
             .or_insert_with(|| Arc::new(Semaphore::new(capacity(lane))))
             .clone();
-        Permit {
-            server,
-            _room: room.acquire_owned().await.expect("lanes are never closed"),
-        }
+        (server, room)
     }
 
     /// Sends a request once, and waits for up to the attempt timeout for its reply.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -74,11 +74,9 @@ impl Session {
 
     pub(crate) async fn close(&self) {
         self.is_closed.send_replace(true);
-        let finished = async {
-            self.is_closed.closed().await;
-            self.events.flush().await;
-        };
-        let _ = timeout(GRACE, finished).await;
+        let deadline = Instant::now() + GRACE;
+        let _ = timeout(GRACE, self.is_closed.closed()).await;
+        self.events.flush(deadline).await;
         self.disconnect();
     }
 

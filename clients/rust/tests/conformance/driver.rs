@@ -89,7 +89,7 @@ async fn serve(first: String) -> Result<(), Box<dyn Error>> {
                 let _ = tasks[&number(&request, "acquire")].send(Order(request, None));
             }
             operation @ ("release" | "lost" | "held" | "release_many" | "extend" | "export"
-            | "reenter" | "guard") => {
+            | "reenter" | "guard" | "cancel_release") => {
                 let field = if operation == "release_many" {
                     "locks"
                 } else {
@@ -128,6 +128,7 @@ async fn perform(application: &Application, request: &Value, mut later: Orders) 
     } = application;
     let key = text(request, "key");
     match text(request, "op") {
+        "revoke" if request["listener"].is_u64() => memory.revoke(key),
         "occupy" | "revoke" | "set_reachable" | "held_keys" => {
             return Ok(memory::control(memory, request));
         }
@@ -207,6 +208,9 @@ async fn perform(application: &Application, request: &Value, mut later: Orders) 
         "close" => locks.close().await,
         other => panic!("unknown request {other}"),
     }
+    if request["listener"].is_u64() {
+        return Ok(listeners.control(locks, request));
+    }
     Ok(json!({"ok": true}))
 }
 
@@ -226,6 +230,11 @@ async fn hold(guard: LockGuard, mut orders: Orders) {
         let is_exported = handle.is_ok();
         answer(&last, handle.map(|handle| json!({"handle": handle})));
         is_exported
+    } else if last["op"] == "cancel_release" {
+        let limit = Duration::from_millis(number(&last, "ms"));
+        let _ = tokio::time::timeout(limit, guard.release()).await;
+        answer(&last, Ok(json!({"ok": true})));
+        true
     } else {
         let was_held = guard.release().await.is_ok();
         answer(&last, Ok(json!({"held": was_held})));
@@ -247,7 +256,7 @@ async fn lend(guard: &LockGuard, orders: &mut Orders) -> Option<Value> {
             order = orders.recv() => order?,
         };
         match text(&request, "op") {
-            "release" => return Some(request),
+            "release" | "cancel_release" => return Some(request),
             "export" if guard.hold_count() == 1 => return Some(request),
             "cancel" => {}
             _ => calls.push(async move { answer(&request, call(guard, &request, later).await) }),
@@ -304,8 +313,9 @@ async fn run(locks: &Locks, request: &Value) -> Outcome {
     lock(text(request, "key"), request)
         .run(locks, async |guard| {
             tokio::select! {
-                () = tokio::time::sleep(Duration::from_millis(number(request, "work"))) => {}
+                biased;
                 () = guard.lost() => return Err(LockError::Lost),
+                () = tokio::time::sleep(Duration::from_millis(number(request, "work"))) => {}
             }
             if request["fail"] == true {
                 return Err(LockError::Invalid("work failed"));
@@ -324,7 +334,9 @@ fn describe(info: &LockInfo) -> Value {
             json!({"owner": holder.owner, "token": holder.token, "ttl": ttl})
         })
         .collect();
-    json!({"locked": info.is_locked(), "waiters": info.waiters.unwrap_or(0), "grants": grants})
+    let permits: Vec<_> = info.holders.iter().map(|holder| holder.permits).collect();
+    let waiters = info.waiters.unwrap_or(0);
+    json!({"locked": info.is_locked(), "waiters": waiters, "grants": grants, "permits": permits})
 }
 
 async fn contend(locks: &Locks, request: &Value) -> Outcome {

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use redis_lock_client::{Event, HoldOutcome, ListenerId, Lock, Locks};
 use serde_json::{Value, json};
@@ -20,24 +21,33 @@ impl Listeners {
         let mut listeners = self.0.lock().expect("no panic");
         if request["op"] == "observe" {
             let recorded = Recorded::default();
-            let id = add(locks, text(request, "does"), recorded.clone());
+            let id = add(locks, request, recorded.clone());
             listeners.insert(number(request, "id"), (id, recorded));
             return json!({"ok": true});
         }
         let (id, recorded) = &listeners[&number(request, "listener")];
-        if request["op"] == "events" {
-            json!({"events": *recorded.lock().expect("no panic")})
-        } else {
+        if request["op"] == "unobserve" {
             json!({"ok": locks.remove_listener(*id)})
+        } else {
+            json!({"events": *recorded.lock().expect("no panic")})
         }
     }
 }
 
-fn add(locks: &Locks, does: &str, recorded: Recorded) -> ListenerId {
-    match does {
+fn add(locks: &Locks, request: &Value, recorded: Recorded) -> ListenerId {
+    match text(request, "does") {
         "record" => locks.add_listener(move |event| {
             recorded.lock().expect("no panic").push(describe(event));
         }),
+        "slow" => {
+            let pause = Duration::from_millis(number(request, "ms"));
+            locks.add_listener(move |event| {
+                if matches!(event, Event::Hold(hold) if hold.outcome == HoldOutcome::Lost) {
+                    std::thread::sleep(pause);
+                }
+                recorded.lock().expect("no panic").push(describe(event));
+            })
+        }
         // Unlike `panic!`, this prints nothing, so only the package can put the text into the log.
         "throw" => locks
             .add_listener(|_| std::panic::resume_unwind(Box::new("listener failed on purpose"))),
