@@ -10,6 +10,7 @@ import (
 type memoryServer interface {
 	OnLockMessage(channel string, deliver func(message string))
 	OnLockRevoked(token int64, tell func())
+	AfterLockRevoked(token int64, wait func())
 }
 
 // A memoryAdapter serves a MemoryServer, which delivers notifications through a callback. The adapter therefore needs

@@ -3,6 +3,12 @@
 //
 // Waiting callers get a lock in order of arrival. The package renews a lock's lease until the lock is released, and
 // cancels the lock's context if the lock is lost.
+//
+// Create one [Locks] for a client with [New], and run your work under a lock:
+//
+//	return locks.Run(ctx, "order:17", func(ctx context.Context, lock *redislock.Lock) error {
+//		return ship(ctx, lock.Token())
+//	}, redislock.Wait(5*time.Second))
 package redislock
 
 import (
@@ -169,6 +175,8 @@ func joinNew(err, failure error) error {
 // queues. It returns an error if the server has not confirmed the removal within a second. Call Close before you close
 // the Redis client.
 //
+// Within the same second, Close waits for the listeners to get the events that are pending, such as that of a loss.
+//
 // Close does not release held locks. They are renewed until you release them.
 func (l *Locks) Close() error {
 	var calls []*call
@@ -183,8 +191,10 @@ func (l *Locks) Close() error {
 	if l.session.isQuorum() {
 		l.session.quorum.releaser.stop()
 	}
+	deadline := time.Now().Add(grace)
 	defer l.session.closeIdle()
-	ctx, cancel := context.WithTimeout(context.Background(), grace)
+	defer l.listeners.flushOrWarn(deadline)
+	ctx, cancel := context.WithDeadline(context.Background(), deadline)
 	defer cancel()
 	for _, c := range calls {
 		select {

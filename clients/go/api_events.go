@@ -57,8 +57,9 @@ const (
 //
 // A call that acquires, releases or exports a lock runs the listeners before it returns, on the caller's goroutine and
 // with the caller's context. A hold can also end outside of any call, for example when the lock is lost. The listeners
-// then run on a background goroutine, with the values of the acquisition's context. Up to 1,024 such events are queued
-// for a slow listener, and further ones are dropped with a warning.
+// then run on a background goroutine, with the values of the acquisition's context. [Locks.Close] waits up to a second
+// for such events. If 1,024 are pending and the oldest has waited for five seconds, further ones are dropped with a
+// warning.
 //
 // A listener must be safe for concurrent use. It may block or acquire locks without delaying any renewal. If it panics,
 // the panic is logged and the other listeners still run.

@@ -12,7 +12,10 @@ import (
 )
 
 const (
-	maxPendingEvents    = 1024
+	// An event is dropped only if alwaysKeptEvents are pending and the oldest has waited for maxEventDelay. A limit on
+	// the number alone would also hit a quick listener, when an outage ends thousands of locks at once.
+	alwaysKeptEvents    = 1024
+	maxEventDelay       = 5 * time.Second
 	dropWarningInterval = time.Minute
 )
 
@@ -26,13 +29,19 @@ type eventListeners struct {
 
 	mu sync.Mutex
 	// pending queues the events for background delivery. While it is not empty, a goroutine is delivering pending[0].
-	pending         []pendingEvent
+	pending []pendingEvent
+	// drained is closed when pending next becomes empty.
+	drained chan struct{}
+	// hasTimedOut is true if a flush has timed out since pending was last empty.
+	hasTimedOut     bool
 	lastDropWarning time.Time
 }
 
 type pendingEvent struct {
-	ctx   context.Context
-	event Event
+	ctx    context.Context
+	event  Event
+	queued time.Time
+	ready  <-chan struct{} // Unless this is nil, the listeners run only after it is closed.
 }
 
 func (s *eventListeners) isEmpty() bool { return s.current.Load() == nil }
@@ -86,18 +95,20 @@ func (listener eventListener) call(ctx context.Context, e Event) {
 	listener(ctx, e)
 }
 
-// post queues an event for delivery on a background goroutine. It never blocks, and drops the event if the queue is full.
-func (s *eventListeners) post(ctx context.Context, e Event) {
+// post queues an event for delivery on a background goroutine, once ready is closed. It never blocks, and drops the
+// event if the listeners are too far behind.
+func (s *eventListeners) post(ctx context.Context, e Event, ready <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch {
-	case len(s.pending) < maxPendingEvents:
-		if s.pending = append(s.pending, pendingEvent{ctx, e}); len(s.pending) == 1 {
+	switch count := len(s.pending); {
+	case count < alwaysKeptEvents || time.Since(s.pending[0].queued) < maxEventDelay:
+		if s.pending = append(s.pending, pendingEvent{ctx, e, time.Now(), ready}); count == 0 {
+			s.drained = make(chan struct{})
 			go s.deliverPending(s.pending[0])
 		}
 	case time.Since(s.lastDropWarning) >= dropWarningInterval:
 		s.lastDropWarning = time.Now()
-		go slog.Warn(fmt.Sprintf("redislock: lock events were dropped: %d are waiting for a slow listener", maxPendingEvents))
+		go slog.Warn(fmt.Sprintf("redislock: lock events were dropped: %d are waiting for a slow listener", count))
 	}
 }
 
@@ -107,9 +118,40 @@ func (s *eventListeners) deliverPending(first pendingEvent) {
 	defer func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.pending = slices.Delete(s.pending, 0, 1); len(s.pending) > 0 {
+		s.pending[0] = pendingEvent{} // Let the event's context be collected.
+		if s.pending = s.pending[1:]; len(s.pending) > 0 {
 			go s.deliverPending(s.pending[0])
+			return
 		}
+		s.pending, s.hasTimedOut = nil, false
+		close(s.drained)
 	}()
+	if first.ready != nil {
+		<-first.ready
+	}
 	s.deliver(first.ctx, first.event)
+}
+
+// flush waits up to timeout for the pending events, and returns how many are left. After a timeout, later calls do not
+// wait until the listeners have caught up, so a blocked listener costs only one wait.
+func (s *eventListeners) flush(timeout time.Duration) (left int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if drained := s.drained; len(s.pending) > 0 && !s.hasTimedOut {
+		s.mu.Unlock()
+		sleep(context.Background(), timeout, drained)
+		s.mu.Lock()
+		if drained != s.drained { // The events that are pending now came after this call.
+			return 0
+		}
+		s.hasTimedOut = len(s.pending) > 0
+	}
+	return len(s.pending)
+}
+
+// flushOrWarn is flush for a program that may exit next.
+func (s *eventListeners) flushOrWarn(deadline time.Time) {
+	if left := s.flush(time.Until(deadline)); left > 0 {
+		slog.Warn(fmt.Sprintf("redislock: lock events may be dropped: %d are still waiting for a slow listener", left))
+	}
 }

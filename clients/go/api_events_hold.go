@@ -21,6 +21,9 @@ type holdReporter struct {
 	event      Event // event.Outcome is empty until the hold ends.
 	calls      int   // The number of calls that have run beginCall but not yet endCall.
 	isReported bool
+	// workIsTold is nil until the lease ends, and is closed once the work's context is cancelled. Background delivery
+	// waits for that.
+	workIsTold <-chan struct{}
 }
 
 // newHoldReporter returns nil if there are no listeners. The reporter starts with one call in progress, the
@@ -33,10 +36,16 @@ func newHoldReporter(listeners *eventListeners, lease *lease) *holdReporter {
 	r := &holdReporter{listeners: listeners, ctx: lease.ctx, began: time.Now(), calls: 1}
 	r.event = Event{Kind: EventHold, Key: lease.term.key, Token: lease.term.token}
 	lease.whenEnded(r.leaseEnded)
+	if memory := lease.session.memory; memory != nil {
+		memory.AfterLockRevoked(r.event.Token, func() { listeners.flush(grace) })
+	}
 	return r
 }
 
 func (r *holdReporter) leaseEnded(end leaseEnd) {
+	r.mu.Lock()
+	r.workIsTold = end.ended
+	r.mu.Unlock()
 	switch {
 	case end.isExported:
 		r.record(OutcomeExported, nil)
@@ -61,7 +70,7 @@ func (r *holdReporter) record(outcome Outcome, err error) {
 		r.event.Outcome, r.event.Err, r.event.Duration = outcome, err, time.Since(r.began)
 	}
 	if r.claimEvent() {
-		r.listeners.post(r.ctx, r.event)
+		r.listeners.post(r.ctx, r.event, r.workIsTold)
 	}
 }
 

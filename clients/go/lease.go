@@ -51,9 +51,10 @@ type lease struct {
 	onEnd func(leaseEnd) // Called with mu held when outcome is set, so it must not block.
 }
 
-// A leaseEnd says how a lease has ended. outcome and loss are copies of lease.outcome and lease.loss.
+// A leaseEnd says how a lease has ended. outcome, loss and ended are copies of the lease's fields.
 type leaseEnd struct {
 	outcome, loss error
+	ended         <-chan struct{}
 	isExported    bool
 }
 
@@ -153,7 +154,7 @@ func (l *lease) whenEnded(tell func(leaseEnd)) {
 func (l *lease) tellEnd() {
 	if l.onEnd != nil {
 		// An export also ends the lease with errReleased, but unlike a release it leaves holds above zero.
-		l.onEnd(leaseEnd{outcome: l.outcome, loss: l.loss, isExported: l.outcome == errReleased && l.holds > 0})
+		l.onEnd(leaseEnd{outcome: l.outcome, loss: l.loss, ended: l.ended, isExported: l.outcome == errReleased && l.holds > 0})
 	}
 }
 
@@ -223,9 +224,6 @@ func (l *lease) lose(cause error) {
 	l.logLoss = sync.OnceFunc(func() {
 		slog.WarnContext(l.ctx, fmt.Sprintf("redislock: lock %q was lost: %v", l.term.key, cause))
 	})
-	if l.onLoss != nil {
-		l.onLoss()
-	}
 	l.finish(ErrLost)
 	go l.logLoss() // Log on another goroutine, so that a slow log handler does not delay other leases.
 }
@@ -234,9 +232,13 @@ func (l *lease) lose(cause error) {
 // hold l.mu.
 func (l *lease) finish(outcome error) {
 	l.outcome = outcome
+	// Queue the event before the work hears of the end, because the work may call Close at once.
+	l.tellEnd()
+	if outcome == ErrLost && l.onLoss != nil {
+		l.onLoss()
+	}
 	l.session.scheduler.cancel(&l.job)
 	l.stopRenewals()
 	l.endWork(outcome)
 	close(l.ended)
-	l.tellEnd()
 }

@@ -52,13 +52,28 @@ func (s *MemoryServer) Occupy(key string) error {
 }
 
 // Revoke takes the lock away from all its holders, and grants it to the next waiter. By the time Revoke returns, the
-// holders' contexts are cancelled. It returns an error if the key is not held.
+// holders' contexts are cancelled, and their listeners have had the event, unless those take over a second. It returns
+// an error if the key is not held.
 func (s *MemoryServer) Revoke(key string) error {
-	defer s.enter()()
-	if !s.table.revoke(key) {
+	waits, wasHeld := s.revoke(key)
+	if !wasHeld {
 		return fmt.Errorf("MemoryServer: cannot revoke %q, which nobody holds", key)
 	}
+	// Wait without s.mu, because a listener may use the server.
+	for _, wait := range waits {
+		wait()
+	}
 	return nil
+}
+
+func (s *MemoryServer) revoke(key string) (waits []func(), wasHeld bool) {
+	defer s.enter()()
+	if l := s.table.locks[key]; l != nil {
+		for _, h := range l.holds {
+			waits = append(waits, h.afterRevoke...)
+		}
+	}
+	return waits, s.table.revoke(key)
 }
 
 // SetReachable simulates an outage. While reachable is false, every request fails with "connection refused", so leases
@@ -99,6 +114,15 @@ func (s *MemoryServer) OnLockRevoked(token int64, tell func()) {
 		h.onRevoke = append(h.onRevoke, tell)
 	} else {
 		tell()
+	}
+}
+
+// AfterLockRevoked registers a callback that [MemoryServer.Revoke] runs last, and that may block. It is meant for
+// package redislock, not for tests.
+func (s *MemoryServer) AfterLockRevoked(token int64, wait func()) {
+	defer s.enter()()
+	if h := s.table.holds[token]; h != nil {
+		h.afterRevoke = append(h.afterRevoke, wait)
 	}
 }
 

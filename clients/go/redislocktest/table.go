@@ -19,8 +19,9 @@ type request struct {
 // A hold is a request that was granted. If its expires field is zero, the hold never expires.
 type hold struct {
 	request
-	token    int64
-	onRevoke []func()
+	token       int64
+	onRevoke    []func()
+	afterRevoke []func() // Run after onRevoke, without the server's mutex.
 }
 
 // A lock has the holders and waiters of one key. It is removed from the table when it has no holder.

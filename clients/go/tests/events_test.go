@@ -226,14 +226,68 @@ func TestPendingEventsAreBounded(t *testing.T) {
 			}
 			synctest.Wait()
 		}
-		lose(1024)
+		lose(20_000)
 		logged.wantCount(t, "lock events were dropped: ", 0)
+		time.Sleep(5 * time.Second)
 		lose(50)
 		logged.wantCount(t, "lock events were dropped: ", 1)
 		close(unblock)
 		synctest.Wait()
-		events.wantCount(t, " lost ", 1024)
+		events.wantCount(t, " lost ", 20_000)
 		lose(1)
+		events.wantCount(t, " lost ", 1)
+	})
+}
+
+func TestABlockedListenerKeeps1024EventsAndCostsOneWait(t *testing.T) {
+	logged := captureLog(t)
+	inMemory(t, func(t *testing.T, server *redislocktest.MemoryServer, locks *redislock.Locks) {
+		unblock := make(chan struct{})
+		locks.AddListener(func(_ context.Context, e redislock.Event) {
+			if e.Outcome == redislock.OutcomeLost {
+				<-unblock
+			}
+		})
+		events := recordEvents(locks)
+		for range 1100 {
+			_, err := locks.Acquire(t.Context(), "k", redislock.TTL(time.Second), redislock.Fixed())
+			check(t, err)
+			time.Sleep(2 * time.Second)
+		}
+		began := time.Now()
+		check(t, locks.Close())
+		check(t, locks.Close())
+		if waited := time.Since(began); waited != time.Second {
+			t.Error("waited for", waited)
+		}
+		logged.wantCount(t, "lock events may be dropped: 1024 ", 2)
+		close(unblock)
+		synctest.Wait()
+		events.wantCount(t, " lost ", 1024)
+	})
+}
+
+func TestCloseFindsTheEventOfALossThatTheWorkHasJustSeen(t *testing.T) {
+	captureLog(t)
+	for range 200 {
+		inMemory(t, func(t *testing.T, server *redislocktest.MemoryServer, locks *redislock.Locks) {
+			events := recordEvents(locks)
+			lock := acquire(t, locks, t.Context())
+			done := lock.Context().Done()
+			go server.Revoke(t.Name())
+			<-done
+			check(t, locks.Close())
+			events.wantCount(t, " lost ", 1)
+		})
+	}
+}
+
+func TestAListenerMayUseTheServerDuringRevoke(t *testing.T) {
+	inMemory(t, func(t *testing.T, server *redislocktest.MemoryServer, locks *redislock.Locks) {
+		locks.AddListener(func(context.Context, redislock.Event) { server.HeldKeys() })
+		events := recordEvents(locks)
+		acquire(t, locks, t.Context())
+		check(t, server.Revoke(t.Name()))
 		events.wantCount(t, " lost ", 1)
 	})
 }

@@ -154,6 +154,14 @@ func TestReadmeShowsTheExamples(t *testing.T) {
 		t.Fatal("there is no code")
 	}
 	unindented := strings.ReplaceAll(string(examples), "\n\t", "\n")
+	source, err := os.ReadFile("../api.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	inDocComment := regexp.MustCompile("(?m)(^//\t.*\n)+").FindString(string(source))
+	if code := strings.ReplaceAll(inDocComment, "//\t", ""); code == "" || !strings.Contains(unindented, code) {
+		t.Errorf("no example has the code of the package's comment:\n%s", code)
+	}
 	for _, block := range blocks {
 		code := strings.ReplaceAll(string(block[1]), `"localhost:6379"`, "address")
 		if _, body, ok := strings.Cut(code, "func main() {"); ok {
