@@ -19,7 +19,8 @@ export function observe(does: Behaviour, ms: number, takeLock: () => Promise<unk
   const listeners: Record<Behaviour, (event: LockEvent) => unknown> = {
     record: (event) => events.push(event),
     slow(event) {
-      if (event.outcome === "lost") Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+      if (event.outcome === "lost")
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
       events.push(event);
     },
     throw() {

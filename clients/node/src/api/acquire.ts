@@ -2,6 +2,7 @@ import { QuorumAcquisition } from "../acquire/quorum-acquisition.js";
 import { ServerAcquisition } from "../acquire/server-acquisition.js";
 import type { Settings } from "../acquire/settings.js";
 import type { Client } from "../adapters/clients.js";
+import { eventQueue } from "../lease/event-queue.js";
 import { reportFailure } from "../lease/events.js";
 import { resumeLease } from "../lease/handle.js";
 import { isBusy } from "../protocol/errors.js";
@@ -125,7 +126,9 @@ export function acquisitionOf(
 /**
  * Rejects all present and future waiters of a client with the code `closed`, and removes them from
  * the server's queues. Held locks stay held until their release, and the Redis client stays open.
+ * It also waits for the listeners to get the pending events. All of this takes a second at most.
  */
 export async function close(client: Client | Quorum): Promise<void> {
-  await sessionOf(client).close();
+  const session = sessionOf(client);
+  await Promise.all([session.close(), eventQueue.drain()]);
 }

@@ -3,8 +3,8 @@
 
 import { AsyncResource } from "node:async_hooks";
 import { channel } from "node:diagnostics_channel";
-import { setImmediate } from "node:timers";
-import { LockError, warn } from "../protocol/errors.js";
+import { LockError } from "../protocol/errors.js";
+import { eventQueue } from "./event-queue.js";
 
 /** A call has finished waiting for a key. Published on `redis-lock-client:acquisition`. */
 export interface AcquisitionEvent {
@@ -42,18 +42,8 @@ export type LockEvent = AcquisitionEvent | HoldEvent;
 export const acquisitions = channel("redis-lock-client:acquisition");
 export const holds = channel("redis-lock-client:hold");
 
-// Keep the real function. Fake timers replace `setImmediate` later, also in `node:timers`, and one
-// callback that they discard would stop the queue of events for good.
-const inNextTurn = setImmediate;
-
-const MAX_PENDING = 1024;
-/** Each function publishes one hold event that `Hold.endLater` has deferred. */
-const pending: (() => void)[] = [];
-/** Whether a dropped event was logged since `pending` was last empty. */
-let hasLoggedDrop = false;
-
 export function reportGrant(key: string, duration: number, token: number): void {
-  acquisitions.publish({
+  eventQueue.publish(acquisitions, {
     type: "acquisition",
     key,
     duration,
@@ -71,7 +61,7 @@ export function reportFailure(
   signal?: AbortSignal,
 ): void {
   if (!acquisitions.hasSubscribers) return;
-  acquisitions.publish({
+  eventQueue.publish(acquisitions, {
     type: "acquisition",
     key,
     duration,
@@ -104,25 +94,18 @@ export class Hold extends AsyncResource {
   end(now: number, outcome: HoldEvent["outcome"], cause?: string): void {
     const { key, token } = this;
     const duration = now - this.grantedAt;
-    holds.publish({ type: "hold", key, duration, token, outcome, cause } satisfies HoldEvent);
+    eventQueue.publish(holds, {
+      type: "hold",
+      key,
+      duration,
+      token,
+      outcome,
+      cause,
+    } satisfies HoldEvent);
   }
 
   /** Publishes the event in a later turn of the event loop, in the acquiring call's context. */
   endLater(now: number, outcome: HoldEvent["outcome"], cause?: string): void {
-    if (pending.length < MAX_PENDING) {
-      if (pending.length === 0) inNextTurn(publishNext);
-      pending.push(() => this.runInAsyncScope(() => this.end(now, outcome, cause)));
-    } else if (!hasLoggedDrop) {
-      hasLoggedDrop = true;
-      warn(`lock events were dropped: ${MAX_PENDING} events are already waiting for the listeners`);
-    }
+    eventQueue.add(() => this.runInAsyncScope(() => this.end(now, outcome, cause)));
   }
-}
-
-/** Publishes one event per turn of the event loop, so that renewals can run between the events. */
-function publishNext(): void {
-  const publish = pending.shift();
-  if (pending.length > 0) inNextTurn(publishNext);
-  else hasLoggedDrop = false;
-  publish?.();
 }

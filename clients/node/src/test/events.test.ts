@@ -2,10 +2,11 @@
 
 import assert from "node:assert/strict";
 import { AsyncLocalStorage, createHook } from "node:async_hooks";
+import { spawnSync } from "node:child_process";
 import { channel } from "node:diagnostics_channel";
 import { readFile, writeFile } from "node:fs/promises";
 import { createRequire } from "node:module";
-import { type TestContext, test } from "node:test";
+import { mock, type TestContext, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { context, metrics, trace } from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
@@ -193,9 +194,9 @@ test("fake timers do not hold back a loss in the CommonJS build", async (t) => {
   const require = createRequire(import.meta.url);
   const server = new (require("../cjs/testing/memory-server.js").MemoryServer)();
   const events = record(t);
-  await require("../cjs/index.js").acquire(server, "k");
+  t.after(addListener(({ key, outcome }) => outcome === "granted" && server.revoke(key)));
   t.mock.timers.enable({ apis: ["setImmediate"] });
-  server.revoke("k");
+  await require("../cjs/index.js").acquire(server, "k");
   t.mock.timers.reset();
   await nextTurn();
   assert.deepEqual(events, ["k granted", "k lost"]);
@@ -214,20 +215,78 @@ test("keys that a cancelled call gives up are reported in that call's context", 
   assert.deepEqual(events.sort(), ["a granted caller", "a released caller", "b cancelled caller"]);
 });
 
-test("at most 1,024 events wait, one runs per turn, and drops are logged once", async (t) => {
-  const logged = warnings(t, "lock events were dropped: ");
-  const events = record(t);
+/** Acquires locks whose fixed leases are all found expired in one turn of the event loop. */
+async function loseAtOnce(count: number): Promise<MemoryServer> {
   const server = new MemoryServer();
-  for (const round of [1, 2]) {
-    for (let n = 0; n < 1100; n++) await acquire(server, "k", { shared: true });
-    events.length = 0;
-    server.revoke("k");
-    await nextTurn();
-    assert.equal(events.length, 1);
-    for (let turn = 0; turn < 1100; turn++) await nextTurn();
-    assert.deepEqual([events.length, logged.length], [1024, round]);
-  }
+  const locks = [];
+  for (let n = 0; n < count; n++) locks.push(await acquire(server, `k${n}`, { renew: false }));
+  const later = performance.now() + 60_000;
+  const clock = mock.method(performance, "now", () => later);
+  for (const lock of locks) assert(lock.signal.aborted);
+  clock.mock.restore();
+  return server;
+}
+
+function block(ms: number): void {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+}
+
+test("close waits until a quick listener has had thousands of losses", async (t) => {
+  let lost = 0;
+  t.after(addListener(({ outcome }) => outcome === "lost" && lost++));
+  const server = await loseAtOnce(3000);
+  assert.equal(lost, 0);
+  await close(server);
+  assert.equal(lost, 3000);
 });
+
+test("a slow listener gets one event per turn of the event loop", async (t) => {
+  let lost = 0;
+  t.after(addListener(({ outcome }) => outcome === "lost" && ++lost && block(5)));
+  await loseAtOnce(3);
+  await nextTurn();
+  assert.equal(lost, 1);
+  await until("the others follow", async () => lost === 3);
+});
+
+test("a revoke in a listener does not overtake the event of the grant", async (t) => {
+  const server = new MemoryServer();
+  t.after(addListener(({ key, outcome }) => outcome === "granted" && server.revoke(key)));
+  const events = record(t);
+  await acquire(server, "k");
+  await nextTurn();
+  assert.deepEqual(events, ["k granted", "k lost"]);
+});
+
+/** Runs a program that loses `count` locks, and ends with `ending` as soon as it knows. */
+function loseAndEnd(count: number, msPerLoss: number, ending: string) {
+  const program = `
+    import { writeSync } from "node:fs";
+    import { acquire, addListener } from "${new URL("../index.js", import.meta.url)}";
+    import { MemoryServer } from "${new URL("../testing/memory-server.js", import.meta.url)}";
+    addListener(({ outcome }) => {
+      if (outcome !== "lost") return;
+      (${block})(${msPerLoss});
+      writeSync(1, "lost ");
+    });
+    const [server, locks] = [new MemoryServer(), []];
+    for (let n = 0; n < ${count}; n++) locks.push(await acquire(server, "k" + n, { renew: false }));
+    const later = performance.now() + 60_000;
+    performance.now = () => later;
+    for (const lock of locks) lock.signal.aborted;
+    ${ending}`;
+  const options = { encoding: "utf8", timeout: 60_000 } as const;
+  return spawnSync(process.execPath, ["--input-type=module", "--eval", program], options);
+}
+
+for (const ending of ["", "process.exit()", "throw new Error('the job failed')"]) {
+  test(`the end of a program delivers its events, but not for long: ${ending}`, () => {
+    assert.equal(loseAndEnd(3, 5, ending).stdout, "lost lost lost ");
+    const slow = loseAndEnd(50, 600, ending);
+    assert.match(slow.stdout, /^(lost ){1,4}$/);
+    assert.match(slow.stderr, /lock events were dropped: \d+ were pending at the exit/);
+  });
+}
 
 test("the README's listener counts each lock, and puts each wait into its request's trace", async (t) => {
   const spans = new InMemorySpanExporter();

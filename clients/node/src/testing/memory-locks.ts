@@ -2,6 +2,7 @@ import { EventEmitter } from "node:events";
 import type { InMemory } from "../adapters/clients.js";
 import { inByteOrder } from "../api/keys.js";
 import { setSession } from "../api/sessions.js";
+import { eventQueue } from "../lease/event-queue.js";
 import { randomId } from "../protocol/protocol.js";
 import { Clock } from "../transport/clock.js";
 import { inFrontOf } from "./data-client.js";
@@ -41,8 +42,8 @@ export class MemoryServer extends EventEmitter implements InMemory {
   }
 
   /**
-   * Ends every hold on a key. Its holders are told of the loss at once, and the next waiter gets
-   * the lock. Throws if nobody holds the key.
+   * Ends every hold on a key. Its holders and the listeners are told of the loss at once, and the
+   * next waiter gets the lock. Throws if nobody holds the key.
    */
   revoke(key: string): void {
     checkKey(key);
@@ -55,6 +56,7 @@ export class MemoryServer extends EventEmitter implements InMemory {
     for (const { ask, token } of holds) table.setLease(key, ask.owner, token, 0, now);
     this.#adapter.watchExpiry(key);
     this.#session.scheduler.revoke(holds.map(({ token }) => token));
+    eventQueue.flush();
   }
 
   /**

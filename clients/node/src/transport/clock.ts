@@ -1,6 +1,7 @@
+import { performance as realPerformance } from "node:perf_hooks";
 // Import `setImmediate`, because fake timers replace the global one. A timeout would then not fire
 // until the test advanced the time again.
-import { setImmediate } from "node:timers";
+import { setImmediate, setTimeout as realSetTimeout } from "node:timers";
 import { TimeoutError } from "../protocol/errors.js";
 import { ATTEMPT_TIMEOUT, MAX_TIMER } from "../protocol/protocol.js";
 
@@ -9,6 +10,13 @@ import { ATTEMPT_TIMEOUT, MAX_TIMER } from "../protocol/protocol.js";
  * only one of them, instead of the whole timeout.
  */
 const STEPS = 8;
+
+/** The functions as they were at import. Fake timers replace them later, also in `node:timers`. */
+export const realTime = {
+  inNextTurn: setImmediate,
+  afterDelay: realSetTimeout,
+  now: realPerformance.now.bind(realPerformance),
+};
 
 export interface Timer {
   cancel(): void;

@@ -1,0 +1,117 @@
+// Holds the events that no call delivers, such as that of a loss, until a later turn of the event
+// loop.
+
+import type { Channel } from "node:diagnostics_channel";
+import { warn } from "../protocol/errors.js";
+import { GRACE } from "../protocol/protocol.js";
+import { realTime } from "../transport/clock.js";
+
+// One callback that fake timers discard would stop the queue for good.
+const { inNextTurn, afterDelay, now } = realTime;
+
+/** After this many milliseconds in listeners, the queue lets renewals run. */
+const BATCH_TIME = 2;
+// An event is dropped only if `ALWAYS_KEPT` are pending, and the listeners have spent
+// `MAX_BUSY_TIME` milliseconds without getting below that number. A limit on the number alone would
+// also hit a quick listener, when an outage ends thousands of locks at once.
+const ALWAYS_KEPT = 1024;
+const MAX_BUSY_TIME = 5000;
+
+class EventQueue {
+  // Each function publishes one event. New ones go to `#incoming`, and `#outgoing` has the oldest
+  // one last, because `shift` is slow on a long array.
+  readonly #incoming: (() => void)[] = [];
+  #outgoing: (() => void)[] = [];
+  #busyTime = 0;
+  #isScheduled = false;
+  /** The number of events that are being published now. It exceeds 1 if a listener causes one. */
+  #depth = 0;
+  // Both flags last until the queue is empty.
+  #hasLoggedDrop = false;
+  #hasTimedOut = false;
+
+  /** Publishes an event now, and keeps `flush` from publishing others in the middle of it. */
+  publish(channel: Channel, event: object): void {
+    this.#depth++;
+    try {
+      channel.publish(event);
+    } finally {
+      this.#depth--;
+    }
+  }
+
+  add(publish: () => void): void {
+    if (this.#size < ALWAYS_KEPT || this.#busyTime < MAX_BUSY_TIME) {
+      this.#incoming.push(publish);
+      if (this.#isScheduled) return;
+      this.#isScheduled = true;
+      process.on("beforeExit", this.#wait).on("exit", this.#onExit);
+      inNextTurn(this.#onTurn);
+    } else if (!this.#hasLoggedDrop) {
+      this.#hasLoggedDrop = true;
+      warn(`lock events were dropped: ${this.#size} are waiting for a slow listener`);
+    }
+  }
+
+  /** Publishes the pending events now, for up to a second. Inside a listener, it does nothing. */
+  flush(): void {
+    // A slow listener costs only one wait, however many calls follow.
+    if (this.#depth > 0 || this.#hasTimedOut) return;
+    this.#publishFor(GRACE);
+    this.#hasTimedOut = this.#size > 0;
+  }
+
+  /** Waits up to a second for the pending events, while renewals go on. */
+  async drain(): Promise<void> {
+    await this.#wait();
+    if (this.#size === 0) return;
+    warn(`lock events may be dropped: ${this.#size} are still waiting for a slow listener`);
+  }
+
+  get #size(): number {
+    return this.#incoming.length + this.#outgoing.length;
+  }
+
+  readonly #wait = async () => {
+    const deadline = now() + GRACE;
+    while (this.#size > 0 && !this.#hasTimedOut && now() < deadline) {
+      await new Promise((resolve) => afterDelay(resolve, 1));
+    }
+    this.#hasTimedOut = this.#size > 0;
+  };
+
+  readonly #onTurn = () => {
+    try {
+      this.#publishFor(BATCH_TIME);
+    } finally {
+      this.#isScheduled = this.#size > 0;
+      // A backlog must not keep the process alive. Unlike an unreferenced immediate, an
+      // unreferenced timer still wakes the event loop.
+      if (this.#isScheduled) afterDelay(this.#onTurn, 1).unref();
+      else process.off("beforeExit", this.#wait).off("exit", this.#onExit);
+    }
+  };
+
+  readonly #onExit = () => {
+    this.flush();
+    if (this.#size > 0) warn(`lock events were dropped: ${this.#size} were pending at the exit`);
+  };
+
+  #publishFor(time: number): void {
+    const start = now();
+    while (this.#size > 0) {
+      if (this.#outgoing.length === 0) this.#outgoing = this.#incoming.splice(0).reverse();
+      this.#outgoing.pop()?.();
+      if (now() >= start + time) break;
+    }
+    this.#busyTime = this.#size < ALWAYS_KEPT ? 0 : this.#busyTime + now() - start;
+    if (this.#size === 0) this.#hasLoggedDrop = this.#hasTimedOut = false;
+  }
+}
+
+// The ESM and the CommonJS build share the queue, so that `close` in one build waits for the events
+// of the other. Raise the number when the interface of `EventQueue` changes.
+const QUEUE = Symbol.for("redis-lock-client.events.1");
+const shared = globalThis as { [QUEUE]?: EventQueue };
+shared[QUEUE] ??= new EventQueue();
+export const eventQueue: EventQueue = shared[QUEUE];
