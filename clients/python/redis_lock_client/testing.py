@@ -8,13 +8,17 @@ from typing import TYPE_CHECKING, Any
 
 from ._adapter.library import Client
 from ._adapter.memory import UNSUPPORTED, Memory, MemoryTopology
+from ._lease.events import wait_for_delivery
 from ._lease.lease import Lease
+from ._lease.release import GONE
+from ._lease.timed_holds import TimedHold
 from ._protocol.commands import random_id
+from ._protocol.constants import GRACE
 from ._protocol.info import text_of
 from ._protocol.settings import check_flag
 from ._protocol.table import Ask
 from ._runtime.base import Runtime
-from ._runtime.threads import ThreadRuntime
+from ._runtime.threads import ThreadRuntime, run
 from ._transport.scheduler import OnDrop, Scheduled, Scheduler
 from ._transport.session import ServerSession, SessionSource
 from ._transport.subscriber import Subscriber
@@ -61,12 +65,16 @@ class MemoryServer(SessionSource, _AnyClient):  # type: ignore[misc]
                 raise ValueError(f"cannot occupy {key!r}: it is held")
 
     def revoke(self, key: str | bytes) -> None:
-        """Ends every hold of the key, and tells the holders. Raises `ValueError` if it is free."""
+        """Ends every hold of the key, and tells the holders. Raises `ValueError` if it is free.
+
+        When this returns, the listeners have had the event, unless they take over a second.
+        """
         with self._memory.mutex:
             tokens = self._memory.table.revoke(_bytes_of(key), Runtime.now())
         if not tokens:
             raise ValueError(f"cannot revoke {key!r}: nobody holds it")
         self._holders.tell(tokens)
+        run(wait_for_delivery(_shared_runtime((os.getpid(), ThreadRuntime.domain())), GRACE))
 
     def set_reachable(self, reachable: bool) -> None:
         """Starts an outage with False, and ends it with True.
@@ -193,12 +201,13 @@ class _Holders:
     """
 
     def __init__(self, memory: Memory) -> None:
-        self._mutex = memory.mutex
+        self._memory = memory
+        self._timed: weakref.WeakSet[TimedHold] = weakref.WeakSet()
         self._leases: weakref.WeakSet[Lease] = weakref.WeakSet()
         self._revoked: set[int] = set()
 
     def add(self, lease: Lease) -> None:
-        with self._mutex:
+        with self._memory.mutex:
             self._leases.add(lease)
             # `revoke` may have run between the grant and the creation of this lease.
             is_revoked = lease.token in self._revoked
@@ -206,10 +215,17 @@ class _Holders:
             lease.note_gone()
             lease.session.runtime.call_later(0, lease.lose)
 
+    def add_timed(self, hold: TimedHold) -> None:
+        with self._memory.mutex:
+            self._timed.add(hold)
+
     def tell(self, tokens: list[int]) -> None:
-        with self._mutex:
+        with self._memory.mutex:
+            watches = [hold.watch for hold in self._timed if hold.watch.token in tokens]
             self._revoked.update(tokens)
             leases = [lease for lease in self._leases if lease.token in tokens]
+        for watch in watches:
+            watch.end("lost", GONE)
         for lease in leases:
             # Mark the lease as gone now. If its event loop is on another thread, `lose` runs only
             # later.
@@ -235,6 +251,8 @@ class _WatchedScheduler(Scheduler):
         super().add(lease, due, renewed_key, on_drop)
         if isinstance(lease, Lease):
             self._holders.add(lease)
+        elif isinstance(lease, TimedHold):
+            self._holders.add_timed(lease)
 
     def remove(self, lease: Scheduled, due: float) -> None:
         with self._runtime.mutex:

@@ -23,8 +23,10 @@ from redis_lock_client import (
     LockLost,
     MultiLock,
     add_listener,
+    close,
 )
-from redis_lock_client._runtime.dispatcher import MAX_PENDING, THREAD_NAME
+from redis_lock_client._runtime import dispatcher
+from redis_lock_client._runtime.dispatcher import ALWAYS_KEPT, THREAD_NAME
 from redis_lock_client.compat import AsyncRedisPyLock, RedisPyLock
 from redis_lock_client.testing import MemoryServer
 from testkit import wait_until
@@ -330,20 +332,47 @@ def test_a_release_and_a_loss_side_by_side_have_one_event(memory, heard):
     assert sorted(ends) == list(range(100))
 
 
-def test_pending_events_are_bounded(memory, listen, heard, caplog):
+@pytest.mark.parametrize(("max_delay", "dropped"), [(0.5, 20), (3600, 0)])
+def test_pending_events_are_bounded_once_the_oldest_is_overdue(
+    memory, listen, heard, caplog, monkeypatch, max_delay, dropped
+):
+    # The first revoke waits for a second, so the first event is then older than the short delay.
+    monkeypatch.setattr(dispatcher, "MAX_DELAY", max_delay)
     go_on = threading.Event()
     listen(lambda event: event.outcome == "lost" and go_on.wait())
     try:
-        for number in range(MAX_PENDING + 20):
+        for number in range(ALWAYS_KEPT + 20):
             (lock := Lock(memory, str(number))).acquire()
             memory.revoke(str(number))
             assert not lock.held
-        wait_until("it is logged", lambda: "lock events were dropped: " in caplog.text)
+        wait_until("it is logged", lambda: not dropped or "events were dropped: " in caplog.text)
+        close(memory)
+        assert f"lock events may be dropped: {1044 - dropped} are" in caplog.text
     finally:
         go_on.set()
     wait_until("the thread ends", lambda: THREAD_NAME not in str(threading.enumerate()))
-    assert sum(event.outcome == "lost" for event in heard.events) == MAX_PENDING == 1024
-    assert caplog.text.count("lock events were dropped") == 1
+    assert sum(event.outcome == "lost" for event in heard.events) == 1044 - dropped
+    assert caplog.text.count("lock events were dropped") == bool(dropped)
+
+
+@pytest.mark.parametrize("way", ["block", "several", "renewed", "timed"])
+def test_revoke_returns_after_its_event(memory, heard, way):
+    acquire = WAYS[way](memory)
+    acquire()
+    memory.revoke("k")
+    assert heard.summary() == ["k granted", "k lost"]
+
+
+def test_revoke_does_not_need_the_event_loop_of_the_holder(memory, heard):
+    async def main():
+        await (lock := AsyncLock(memory, "k")).acquire()
+        (thread := threading.Thread(target=memory.revoke, args=["k"])).start()
+        thread.join()
+        assert heard.summary() == ["k granted", "k lost"]
+        assert not await lock.release()
+
+    asyncio.run(main())
+    assert len(heard.events) == 2
 
 
 def test_a_listener_that_would_never_run_is_refused(memory, listen, caplog):

@@ -24,6 +24,7 @@ MAX_UNANSWERED = 32
 # A wait of more seconds than this is sent as `BLOCK 0`, which has no timeout. The caller then
 # enforces the deadline.
 MAX_BLOCK = 2**31 / 1000
+NO_WAIT_AT_EXIT = "waiting on a quorum needs a worker thread, and the exit has stopped them"
 
 
 class QuorumAcquisition(Acquisition):
@@ -41,7 +42,8 @@ class QuorumAcquisition(Acquisition):
 
     async def run(self) -> Lease:
         session, queue = self.session, self._queue
-        if not self._settings.wait:
+        # The exit may have stopped the threads that are ahead in the queue.
+        if not self._settings.wait or session.runtime.is_exiting():
             return await self._ask(queue)
         try:
             with session.runtime.mutex:
@@ -88,6 +90,8 @@ class QuorumAcquisition(Acquisition):
         failures = 0
         while True:
             blocks = queue.is_contended and self.session.runtime.now() < self._deadline
+            if blocks and self.session.runtime.is_exiting():
+                raise LockError(f"{self._settings.key!r} is taken: {NO_WAIT_AT_EXIT}")
             attempt, reply = await self._make_attempt(queue, blocks, failures)
             if self._follow_limit(reply):
                 continue
@@ -122,7 +126,9 @@ class QuorumAcquisition(Acquisition):
         Raises if a release is refused, or the call's time runs out.
         """
         attempts, self._unanswered = self._unanswered, []
-        for attempt, release in [(attempt, attempt.release()) for attempt in attempts]:
+        releases = [(attempt, attempt.release()) for attempt in attempts]
+        await self.session.transport.drain_if_starved()
+        for attempt, release in releases:
             while not release.has_reply and (left := self._time_left(release.expires)) > 0:
                 await self._pause(left)
             if isinstance(release.reply, Exception):

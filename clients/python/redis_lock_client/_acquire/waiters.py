@@ -3,11 +3,14 @@
 import weakref
 
 from .._adapter.library import pool_of
+from .._errors import logger
+from .._lease.events import wait_for_delivery
 from .._protocol.constants import GRACE
 from .._transport.session import Session, SessionSource
 from .acquisition import Acquisition
 
 POLL_INTERVAL = 0.01
+STILL_PENDING = "lock events may be dropped: %d are still waiting for a slow listener"
 
 
 class Waiters:
@@ -38,6 +41,8 @@ class Waiters:
             while not acquisition.is_settled and session.runtime.now() < deadline:
                 await session.runtime.sleep(POLL_INTERVAL)
         await session.close_unused(deadline)
+        if left := await wait_for_delivery(session.runtime, deadline - session.runtime.now()):
+            logger.warning(STILL_PENDING, left)
 
 
 _waiters: weakref.WeakKeyDictionary[object, Waiters] = weakref.WeakKeyDictionary()

@@ -22,6 +22,7 @@ from .library import Library
 
 # The most connections that the package takes from a pool. Nothing is pipelined on them.
 MAX_BORROWED = 32
+STOPPED_IN_REQUEST = "the exit has stopped a thread that was using the client's only connection"
 
 
 class BorrowedClient:
@@ -69,6 +70,8 @@ class BorrowedClient:
 
         An error reply is returned, and any other error is raised.
         """
+        if self._runtime.is_exiting() and any(call.cr_running for call in self._calls.copy()):
+            return LockError(STOPPED_IN_REQUEST)
         # The prefix may come from a context variable, such as the caller's tenant.
         context = request.holder.context.copy()
         work = self._runtime.in_context(context, self._execute(request, connection))

@@ -2,7 +2,6 @@
 
 import inspect
 import math
-import threading
 import types
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -11,7 +10,7 @@ from typing import Any
 from .._protocol.commands import Command
 from .._protocol.constants import MAX_NUMBER
 from .._protocol.table import Ask, Refusal, Row, Table
-from .._runtime.base import Runtime
+from .._runtime.base import Guarded, Runtime
 from .connection import Connection
 from .library import Library
 from .topology import Address, Topology
@@ -30,7 +29,7 @@ UNGUARDABLE = frozenset(
 )
 
 
-class Memory:
+class Memory(Guarded):
     """The state that a `MemoryServer`'s connections share, across threads and event loops."""
 
     def __init__(self, data: Any = None) -> None:
@@ -38,8 +37,8 @@ class Memory:
             raise TypeError(f"data must be a Redis client, such as FakeRedis(), not {data!r}")
         # The client that gets all commands other than lock commands, or None.
         self.data = data
-        # Code that holds this mutex takes no other mutex of the package.
-        self.mutex = threading.RLock()
+        # Code that holds `mutex` takes no other mutex of the package.
+        super().__init__()
         self.table = Table(self._publish)
         self.is_reachable = True
         self.subscribers: dict[bytes, MemoryConnection] = {}
@@ -226,7 +225,12 @@ def _info(row: Row, now: float) -> dict[str, object]:
         "ttl": ms_until(max(share.end for share in shares.values())) if shares else -2,
         "waiters": len(row.queue),
         "grants": [
-            {"owner": owner, "token": share.token, "ttl": ms_until(share.end)}
+            {
+                "owner": owner,
+                "token": share.token,
+                "ttl": ms_until(share.end),
+                "permits": share.ask.permits,
+            }
             for owner, share in shares.items()
         ],
     }

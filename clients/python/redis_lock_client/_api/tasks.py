@@ -170,6 +170,7 @@ async def aclose(client: Client | Quorum) -> None:
     """Makes all current and future acquisitions through this asyncio client raise `LockClosed`.
 
     Locks that are held stay held until their release, and the client itself stays open.
+    Waits up to a second for the listeners to get the pending events.
     """
     session = session_of(client, AsyncioRuntime)
     await waiters_of(client).close(session)

@@ -221,6 +221,7 @@ def close(client: Client | Quorum) -> None:
     """Makes all current and future acquisitions through this client raise `LockClosed`.
 
     Locks that are held stay held until their release, and the client itself stays open.
+    Waits up to a second for the listeners to get the pending events.
     """
     session = session_of(client, ThreadRuntime)
     run(waiters_of(client).close(session))

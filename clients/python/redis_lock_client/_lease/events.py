@@ -9,7 +9,9 @@ from typing import Literal
 from .._errors import logger
 from .._protocol.commands import Name
 from .._protocol.replies import describe
+from .._runtime.base import Runtime
 from .._runtime.dispatcher import dispatcher, flush_at_exit
+from .._runtime.threads import call_after_exit_handlers
 
 AcquisitionOutcome = Literal["granted", "busy", "deadlock", "cancelled", "error"]
 HoldOutcome = Literal["released", "lost", "exported", "abandoned"]
@@ -67,7 +69,7 @@ def add_listener(listener: Callable[[AcquisitionEnded | HoldEnded], object]) -> 
         raise TypeError(f"listener must be a function, not {listener!r}")
     if _is_lazy(listener) or _is_lazy(type(listener).__call__):
         raise TypeError(NOT_PLAIN)
-    flush_at_exit()
+    _prepare_exit()
     registration = object()
     listeners[registration] = listener
 
@@ -75,6 +77,14 @@ def add_listener(listener: Callable[[AcquisitionEnded | HoldEnded], object]) -> 
         listeners.pop(registration, None)
 
     return remove
+
+
+@functools.cache
+def _prepare_exit() -> None:
+    flush_at_exit()
+    # The package's stopped threads keep this module alive. Through a listener it would keep the
+    # application's globals too, whose finalizers would then never release their locks.
+    call_after_exit_handlers(listeners.clear)
 
 
 def deliver_here(event: Event) -> None:
@@ -96,6 +106,11 @@ def deliver_here(event: Event) -> None:
 
 def deliver_later(event: Event) -> None:
     dispatcher().post(functools.partial(_call_listeners, event, BaseException))
+
+
+async def wait_for_delivery(runtime: Runtime, seconds: float) -> int:
+    """Waits up to `seconds` for the events of `deliver_later`, and returns how many are left."""
+    return await dispatcher().wait(seconds, runtime.sleep) if listeners else 0
 
 
 def _call_listeners(event: Event, logged: type[BaseException]) -> None:

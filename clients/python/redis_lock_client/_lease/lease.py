@@ -272,13 +272,14 @@ class Lease:
                 self._renewal.finish(InterruptedError("the lease has ended"))
 
     def note_gone(self) -> None:
-        """Makes `is_held` false at once.
+        """Makes `is_held` false, and reports the end of the hold, at once.
 
         Any thread may call this, and must arrange for `lose` to follow.
         """
         with self.session.runtime.mutex:
-            self._note_loss(GONE)
+            reason = self._note_loss(GONE)
             self._is_gone, self.term.end = True, 0.0
+            self._report_end("lost", reason)
 
     def lose(self, reason: str = GONE) -> None:
         with self.session.runtime.mutex:
@@ -355,6 +356,8 @@ class Lease:
                 self._schedule()
 
     async def _wait_for_turn(self) -> None:
+        if self._renewal and self.session.runtime.is_exiting():
+            self._renewal.finish(InterruptedError("the exit has stopped its worker"))
         while self._renewal and self.session.runtime.now() < self.term.end:
             await self.session.runtime.sleep(TURN_POLL)
 

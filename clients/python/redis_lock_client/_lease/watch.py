@@ -33,6 +33,10 @@ class Watch:
         # item delivers the hold's event, so that happens only once and in order.
         self._may_deliver: list[None] = []
 
+    @property
+    def token(self) -> int:
+        return self._token
+
     def begin_hold(self, token: int) -> None:
         self._token, self._granted_at = token, self._session.runtime.now()
 

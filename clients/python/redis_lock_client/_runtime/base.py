@@ -5,6 +5,7 @@ threads the runtime blocks instead, so that they run to their end without being 
 """
 
 import contextlib
+import sys
 import threading
 import time
 from abc import ABC, abstractmethod
@@ -33,11 +34,28 @@ class Event(Protocol):
     async def wait(self, seconds: float) -> None: ...
 
 
-class Runtime(ABC):
-    is_async: ClassVar[bool]
+class Guarded:
+    """An object with a mutex that a finalizer can take while the interpreter exits.
 
-    # Guards the state of everything that uses this runtime. It is never held while waiting for I/O.
-    mutex: "threading.RLock"
+    Python stops daemon threads before it runs the last finalizers, and a stopped thread never
+    releases its mutex. The one thread that is left therefore gets a fresh mutex.
+    """
+
+    def __init__(self, mutex: "threading.RLock | None" = None) -> None:
+        self._mutex = mutex or threading.RLock()
+        self._mutex_at_exit = threading.RLock()
+
+    @property
+    def mutex(self) -> "threading.RLock":
+        return self._mutex_at_exit if sys.is_finalizing() else self._mutex
+
+
+class Runtime(Guarded, ABC):
+    """Its `mutex` guards the state of everything that uses this runtime, and is never held while
+    waiting for I/O.
+    """
+
+    is_async: ClassVar[bool]
 
     @staticmethod
     @abstractmethod
@@ -71,6 +89,12 @@ class Runtime(ABC):
         """Frees a mutex that a signal handler's exception left locked, in runtimes where `recover`
         cannot.
         """
+
+    def is_exiting(self) -> bool:
+        """Whether the interpreter has stopped all workers and timers, so that nothing may wait for
+        one.
+        """
+        return False
 
     def is_background(self) -> bool:
         """Whether this is one of the package's threads, on which waiting is not allowed now."""

@@ -7,7 +7,6 @@ import asyncio
 import contextlib
 import math
 import sys
-import threading
 from collections.abc import AsyncGenerator, Callable, Coroutine, Hashable
 from contextvars import Context
 from typing import Any, cast
@@ -47,7 +46,7 @@ class AsyncioRuntime(Runtime):
     is_async = True
 
     def __init__(self) -> None:
-        self.mutex = threading.RLock()
+        super().__init__()
         self._loop = asyncio.get_running_loop()
         # Background work serves all callers, so it must not inherit the context variables of any
         # one of them.

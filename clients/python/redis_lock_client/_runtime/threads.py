@@ -147,6 +147,27 @@ def call_at_exit(function: Callable[[], None]) -> None:
         threading._register_atexit(function)  # type: ignore[attr-defined]
 
 
+def call_after_exit_handlers(function: Callable[[], None]) -> None:
+    """Registers a function to run after all `atexit` handlers, and before the last finalizers."""
+    atexit.register(_LastHandler(function))
+
+
+class _LastHandler:
+    """Acts in `__del__`, because `atexit` lets go of its handlers once it has called them all."""
+
+    def __init__(self, function: Callable[[], None]) -> None:
+        self._function = function
+        self._is_exiting = False
+
+    def __call__(self) -> None:
+        self._is_exiting = True
+
+    def __del__(self) -> None:
+        # A child of `multiprocessing` may discard the inherited handlers without calling them.
+        if self._is_exiting:
+            self._function()
+
+
 def _wait_for_deferred() -> None:
     end = time.monotonic() + EXIT_WAIT
     for ended, pid in _deferred.copy().items():
@@ -275,7 +296,7 @@ class ThreadRuntime(Runtime):
     _waits_at_exit: ClassVar[bool] = False
 
     def __init__(self, worker_idle: float = WORKER_IDLE) -> None:
-        self.mutex = _mutexes.setdefault((os.getpid(), self.domain()), threading.RLock())
+        super().__init__(_mutexes.setdefault((os.getpid(), self.domain()), threading.RLock()))
         ThreadRuntime.latest_mutex = self.mutex
         self._indispensable: set[int] = set()
         self._timers = Timers(self.mutex)
@@ -306,6 +327,9 @@ class ThreadRuntime(Runtime):
         if self.mutex._is_owned():  # type: ignore[attr-defined]
             return False
         return threading.get_ident() not in self._indispensable and not self.is_background()
+
+    def is_exiting(self) -> bool:
+        return sys.is_finalizing()
 
     def is_background(self) -> bool:
         pid = _background.get(threading.get_ident())
@@ -357,17 +381,20 @@ class ThreadRuntime(Runtime):
         return ThreadEvent()
 
     def start(self, job: Job) -> None:
-        self._workers.add(job)
+        if not self.is_exiting():
+            self._workers.add(job)
 
     def call_later(self, seconds: float, function: Callable[[], object]) -> None:
-        self._timers.add(seconds, function)
+        if not self.is_exiting():
+            self._timers.add(seconds, function)
 
     def cancel_call(self, function: Callable[[], object]) -> None:
         """Cancels a `call_later`.
 
         This scans all timers, so it is too slow for a process with many locks.
         """
-        self._timers.discard(function)
+        if not self.is_exiting():
+            self._timers.discard(function)
 
     def call_from_any_thread(self, function: Callable[[], object]) -> None:
         function()
@@ -376,7 +403,7 @@ class ThreadRuntime(Runtime):
         """Does nothing, because this runtime lasts as long as the process."""
 
     def is_starved(self) -> bool:
-        return self._workers.is_starved or sys.is_finalizing()
+        return self._workers.is_starved or self.is_exiting()
 
     async def result(self, call: Any) -> Any:
         return call

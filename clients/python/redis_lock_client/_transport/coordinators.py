@@ -97,7 +97,9 @@ class Coordinators:
         await self.drain_if_starved()
 
     async def drain_if_starved(self) -> None:
-        for transport in self._transports:
+        # Begin with the current coordinator, because a failed request moves on to the next ones.
+        first = self.current
+        for transport in self._transports[first:] + self._transports[:first]:
             await transport.drain_if_starved()
 
     async def connect(self, index: int) -> Connection:
@@ -147,8 +149,13 @@ class Coordinators:
             request.finish(reply)
             return
         self.move_on(index)
-        if request.is_single:
+        # No timer fires at the exit, so each coordinator then gets one attempt, without a pause.
+        is_exiting = self._runtime.is_exiting()
+        if request.is_single or (is_exiting and request.failures + 1 >= self.count):
             request.finish(reply)
             return
         request.note_failure(reply, self._library.is_timeout(reply))
-        self._runtime.call_later(self.retry_pause(request.failures), lambda: self.send(request))
+        if is_exiting:
+            self.send(request)
+        else:
+            self._runtime.call_later(self.retry_pause(request.failures), lambda: self.send(request))

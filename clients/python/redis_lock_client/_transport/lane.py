@@ -92,6 +92,10 @@ class Lane:
     def has_connections(self) -> bool:
         return bool(self._busy or self._idle or self._loans)
 
+    @property
+    def has_requests(self) -> bool:
+        return any(self._queues.values())
+
     def add(self, request: Request) -> None:
         with self._runtime.mutex:
             request.queued = self._runtime.now()
@@ -235,7 +239,9 @@ class Lane:
         for priority, queue in self._queues.items():
             if queue:
                 reserve = bounds.reserve if bounds.reserve and priority is Priority.ACQUIRE else 0
-                return queue if busy <= bounds.connections - reserve else None
+                # A worker that the exit has stopped never frees its connection.
+                has_room = busy <= bounds.connections - reserve or self._runtime.is_exiting()
+                return queue if has_room else None
         return None
 
     def _start_if_needed(self) -> None:

@@ -158,12 +158,17 @@ class Transport:
             await self.drain_if_starved()
 
     async def drain_if_starved(self) -> None:
-        if self._runtime.is_starved():
+        while self._runtime.is_starved():
             await self._look_up()
             with self._runtime.mutex:
                 lanes = list(self._lanes.values())
             for lane in lanes:
                 await lane.drain()
+            # At the exit, no worker would send a request that was redirected to another lane.
+            if not self._runtime.is_exiting() or not any(
+                lane.has_requests for lane in list(self._lanes.values())
+            ):
+                return
 
     def retry_pause(self, failures: int, longest: float = MAX_BACKOFF) -> float:
         return backoff(failures, longest)
@@ -252,7 +257,8 @@ class Transport:
         retries = []
         for request, error in failures:
             may_pass = request.priority is Priority.RENEWAL or self._library.is_transient(error)
-            if may_pass and not request.is_single:
+            # A retry needs a timer, which would never fire at the exit.
+            if may_pass and not request.is_single and not self._runtime.is_exiting():
                 request.note_failure(error, self._library.is_timeout(error))
                 retries.append(request)
             else:
@@ -271,7 +277,8 @@ class Transport:
     async def _look_up(self) -> None:
         while True:
             with self._runtime.mutex:
-                if self._is_looking_up or not self._wants_lookup:
+                is_under_way = self._is_looking_up and not self._runtime.is_exiting()
+                if is_under_way or not self._wants_lookup:
                     return
                 self._is_looking_up = True
             cause = self._library.unreachable("no primary is known for the key")
