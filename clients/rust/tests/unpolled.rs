@@ -64,7 +64,7 @@ async fn use_a_free_lock(locks: &Locks) -> Outcome {
 
 async fn no_call_holds_up_another(locks: &Locks) -> Outcome {
     let lock = |number| Lock::new(format!("acquired{number}"));
-    let (extended, released) = (hold_many(locks, "e").await?, hold_many(locks, "r").await?);
+    let (extended, ending) = (hold_many(locks, "e").await?, hold_many(locks, "r").await?);
     let handle = Lock::new("resumed").acquire(locks).await?.export().await?;
     let write = redis::Cmd::incr("n", 1);
 
@@ -72,7 +72,7 @@ async fn no_call_holds_up_another(locks: &Locks) -> Outcome {
     let acquisitions: Vec<_> = (0..MANY)
         .map(|number| start(async move { lock(number).acquire(locks).await }))
         .collect();
-    let releases: Vec<_> = released.into_iter().map(|g| start(g.release())).collect();
+    let releases: Vec<_> = ending.into_iter().map(|g| start(g.release())).collect();
     let _inspections: Vec<_> = (0..MANY).map(|_| start(locks.inspect("k"))).collect();
     let _resumptions: Vec<_> = (0..MANY).map(|_| start(locks.resume(&handle))).collect();
     let _extensions: Vec<_> = extended.iter().map(|g| start(g.extend(PATIENCE))).collect();
