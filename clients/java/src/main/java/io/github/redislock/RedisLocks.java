@@ -9,6 +9,7 @@ import io.github.redislock.internal.api.PerThread;
 import io.github.redislock.internal.lease.ExportedLock;
 import io.github.redislock.internal.lease.Lease;
 import io.github.redislock.internal.protocol.LockState;
+import io.github.redislock.internal.protocol.Protocol;
 import io.github.redislock.internal.transport.QuorumSession;
 import io.github.redislock.internal.transport.ServerSession;
 import io.github.redislock.internal.transport.Session;
@@ -150,7 +151,8 @@ public final class RedisLocks implements AutoCloseable {
      * <p>A blocking call that acquires, releases or exports a lock runs the listener on the calling
      * thread before it returns. An asynchronous call runs it on one of the package's threads before
      * the future completes. All other events, such as a loss, are delivered in order on another
-     * thread. If 1,024 of them are waiting, further ones are dropped with a warning.
+     * thread. {@link #close} waits up to a second for them. If 1,024 are waiting and the oldest has
+     * waited for five seconds, further ones are dropped with a warning.
      *
      * <p>The listener must be thread-safe. It may block, or take a lock, which causes further
      * events. An exception that it throws is logged, and does not affect the lock.
@@ -186,12 +188,16 @@ public final class RedisLocks implements AutoCloseable {
 
     /**
      * Fails the threads that wait, now or later, with {@link LockException.Closed}, gives up their
-     * places, and ends the subscription. This takes a second at most. The Redis client stays open,
-     * and locks stay held until they are unlocked.
+     * places, ends the subscription, and lets the listeners get the pending events. This takes a
+     * second at most. The Redis client stays open, and locks stay held until they are unlocked.
      */
     @Override
     public void close() {
+        long deadline = session.scheduler().now() + Protocol.GRACE;
         acquirer.close();
+        if (!session.isEventLoop()) {
+            listeners.flushOrWarn(deadline - session.scheduler().now());
+        }
         connectors.forEach(RedisConnector::close);
     }
 }

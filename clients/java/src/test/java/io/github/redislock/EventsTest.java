@@ -244,7 +244,7 @@ class EventsTest {
     }
 
     @Test
-    void aBlockedListenerKeeps1024EventsAndDelaysNoOnLostTask() throws Exception {
+    void aBlockedListenerKeepsTheFirstEventsAndDelaysNoOnLostTask() throws Exception {
         AtomicInteger told = new AtomicInteger();
         locks.addListener(
                 event -> {
@@ -262,16 +262,45 @@ class EventsTest {
                 memory.revoke("k");
             }
             ServerProcess.waitUntil("every onLost task has run", () -> told.get() == 1100);
-            warnings.await("lock events were dropped: ");
+            AtomicInteger later = new AtomicInteger();
+            ServerProcess.waitUntil(
+                    "the oldest event is overdue",
+                    () -> {
+                        locks.get("later").acquire();
+                        memory.revoke("later");
+                        later.incrementAndGet();
+                        return warnings.count("lock events were dropped: ") > 0;
+                    });
             gate.complete(null);
             for (int number = 0; number < 1024; number++) {
                 assertEquals("k LOST", recorder.events.poll(60, TimeUnit.SECONDS));
             }
-            locks.get("last").acquire();
-            memory.revoke("last");
-            recorder.await("last LOST");
+            ServerProcess.waitUntil(
+                    "new events are kept again",
+                    () -> {
+                        locks.get("last").acquire();
+                        memory.revoke("last");
+                        return recorder.events.contains("last LOST");
+                    });
+            assertTrue(recorder.events.stream().filter("later LOST"::equals).count() < later.get());
             ServerProcess.waitUntil("all is logged", () -> warnings.count("was lost") >= 1102);
             assertEquals(1, warnings.count("lock events were dropped: "));
+        }
+    }
+
+    @Test
+    void closeWarnsOfEventsThatABlockedListenerHoldsUp() throws Exception {
+        locks.addListener(
+                event -> {
+                    if (event instanceof LockEvent.Hold) {
+                        gate.join();
+                    }
+                });
+        try (Warnings warnings = new Warnings().only()) {
+            locks.get("k").acquire();
+            memory.revoke("k");
+            locks.close();
+            assertEquals(1, warnings.count("lock events may be dropped: "));
         }
     }
 

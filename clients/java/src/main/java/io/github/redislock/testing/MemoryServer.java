@@ -40,7 +40,8 @@ public final class MemoryServer extends BuiltInConnector {
 
     /**
      * Ends every hold on the key, and hands it to the next waiter. When this returns the holders
-     * know of their loss, and their {@code onLost} tasks have run, unless those take over a second.
+     * know of their loss, and their {@code onLost} tasks and listeners have run, unless those take
+     * over a second.
      *
      * @throws IllegalStateException if nobody holds the key
      */

@@ -8,19 +8,35 @@ import io.github.redislock.internal.runtime.Scheduler;
 import java.util.ArrayDeque;
 import java.util.Queue;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArraySet;
+import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 
 /** The listeners of one {@code RedisLocks}, and the events that wait for delivery to them. */
 public final class EventListeners {
-    private static final int MAX_PENDING = 1024;
+    // An event is dropped only if ALWAYS_KEPT are waiting and the oldest has waited for MAX_DELAY.
+    // A limit on the number alone would also hit a quick listener, when an outage ends thousands of
+    // locks at once.
+    private static final int ALWAYS_KEPT = 1024;
+    private static final long MAX_DELAY = TimeUnit.SECONDS.toNanos(5);
 
     final Scheduler scheduler;
 
     private final Set<Consumer<? super LockEvent>> listeners = new CopyOnWriteArraySet<>();
-    private final Queue<LockEvent> pending = new ArrayDeque<>();
+    private final Queue<Pending> pending = new ArrayDeque<>();
     private final Episode dropping = new Episode();
-    private boolean isDraining;
+
+    /** Completes when the last pending event has been delivered. */
+    private CompletableFuture<Void> drained = CompletableFuture.completedFuture(null);
+
+    /** Whether a {@link #flush} has timed out since the listeners last caught up. */
+    private boolean hasTimedOut;
+
+    /** The thread that is delivering the pending events, or null. */
+    private Thread drainer;
+
+    private record Pending(LockEvent event, long overdueAt) {}
 
     public EventListeners(Scheduler scheduler) {
         this.scheduler = scheduler;
@@ -54,19 +70,50 @@ public final class EventListeners {
     /** Queues an event for delivery on another thread. This never blocks. */
     void deliverLater(LockEvent event) {
         synchronized (this) {
-            if (pending.size() == MAX_PENDING) {
+            if (pending.size() >= ALWAYS_KEPT && scheduler.isPast(pending.element().overdueAt())) {
                 warnOfDrop();
                 return;
             }
-            pending.add(event);
-            if (isDraining) {
+            pending.add(new Pending(event, scheduler.now() + MAX_DELAY));
+            if (!drained.isDone()) {
                 return;
             }
-            isDraining = true;
+            drained = new CompletableFuture<>();
         }
         // Use runStages instead of callBack. The onLost tasks run on the threads of callBack, where
         // a slow listener would delay them.
         scheduler.runStages(this::drain);
+    }
+
+    /** As {@link #flush}, for a program that may exit next. */
+    public void flushOrWarn(long timeout) {
+        if (!flush(timeout)) {
+            Log.warnNow("lock events may be dropped", "some are still waiting for a slow listener");
+        }
+    }
+
+    /**
+     * Waits up to some nanoseconds for the pending events, and returns false if they are late.
+     * After a timeout, later calls do not wait until the listeners have caught up, so a blocked
+     * listener costs only one wait.
+     */
+    boolean flush(long timeout) {
+        CompletableFuture<Void> awaited;
+        synchronized (this) {
+            // A listener cannot wait for itself.
+            if (Thread.currentThread().equals(drainer)) {
+                return true;
+            }
+            if (hasTimedOut) {
+                return false;
+            }
+            awaited = drained;
+        }
+        Scheduler.await(awaited, timeout);
+        synchronized (this) {
+            hasTimedOut |= !awaited.isDone();
+            return awaited.isDone();
+        }
     }
 
     /**
@@ -83,7 +130,7 @@ public final class EventListeners {
         if (dropping.begin()) {
             Log.warn(
                     "lock events were dropped",
-                    MAX_PENDING + " events are waiting for a listener that is slow or blocked");
+                    pending.size() + " events are waiting for a listener that is slow or blocked");
         }
     }
 
@@ -98,9 +145,13 @@ public final class EventListeners {
 
     private synchronized LockEvent next() {
         if (pending.isEmpty()) {
-            isDraining = false;
+            drainer = null;
+            hasTimedOut = false;
             dropping.end();
+            drained.complete(null);
+            return null;
         }
-        return pending.poll();
+        drainer = Thread.currentThread();
+        return pending.remove().event();
     }
 }

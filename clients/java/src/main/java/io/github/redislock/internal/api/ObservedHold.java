@@ -4,6 +4,7 @@ import io.github.redislock.LockEvent;
 import io.github.redislock.LockEvent.Hold.Outcome;
 import io.github.redislock.internal.lease.HoldObserver;
 import io.github.redislock.internal.lease.Lease;
+import io.github.redislock.internal.protocol.Protocol;
 
 import java.time.Duration;
 import java.util.Optional;
@@ -27,12 +28,17 @@ final class ObservedHold implements HoldObserver {
     }
 
     @Override
-    public void onEnd() {
-        Optional<LockEvent> event;
-        synchronized (this) {
-            event = waitingCalls == 0 ? takeEvent() : Optional.empty();
+    public synchronized void onEnd() {
+        // Queue the event under this mutex. Otherwise a release could find the event taken, and the
+        // close that follows could find the queue still empty.
+        if (waitingCalls == 0) {
+            takeEvent().ifPresent(listeners::deliverLater);
         }
-        event.ifPresent(listeners::deliverLater);
+    }
+
+    @Override
+    public void awaitDelivery() {
+        listeners.flush(Protocol.GRACE);
     }
 
     @Override

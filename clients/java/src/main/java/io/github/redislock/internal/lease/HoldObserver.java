@@ -17,6 +17,9 @@ public interface HoldObserver {
      */
     default void onEnd() {}
 
+    /** Waits up to a second until the listeners have had the event of the lease's end. */
+    default void awaitDelivery() {}
+
     /**
      * Called before the application releases or exports the lock. A call of {@link #afterCall} must
      * follow.

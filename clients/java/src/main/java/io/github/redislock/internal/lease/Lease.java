@@ -257,6 +257,7 @@ public final class Lease {
     private void onRevoked() {
         lose(GONE);
         listeners.awaitFired();
+        observer.awaitDelivery();
     }
 
     private void detach() {
