@@ -19,6 +19,7 @@ type Holder struct {
 	Key, Owner string
 	Token      int64         // The fencing token. It is 0 for another library's lock, and for a reader on a quorum.
 	TTL        time.Duration // The time until the lease ends. Negative if it never expires.
+	Permits    int           // How many permits of a semaphore the holder has. It is 1 for any other lock.
 
 	holds int64 // The server's re-entry count for this owner. Each entry needs its own release.
 }
@@ -43,7 +44,8 @@ func decodeInfo(key string, r result) (Info, error) {
 		for _, value := range grants {
 			g := decodeFields(value)
 			owner := fmt.Sprint(g["owner"])
-			h := Holder{key, owner, g.number("token"), milliseconds(g.number("ttl")), holds.number(owner)}
+			permits := max(1, int(g.number("permits")))
+			h := Holder{key, owner, g.number("token"), milliseconds(g.number("ttl")), permits, holds.number(owner)}
 			info.Holders = append(info.Holders, h)
 		}
 		return info, nil
@@ -52,7 +54,7 @@ func decodeInfo(key string, r result) (Info, error) {
 	// The reply is from a quorum. It lists only the owners, with one token and one TTL for the whole lock.
 	owners, _ := lock["owners"].([]any)
 	for _, owner := range owners {
-		h := Holder{Key: key, Owner: fmt.Sprint(owner), TTL: info.TTL}
+		h := Holder{Key: key, Owner: fmt.Sprint(owner), TTL: info.TTL, Permits: 1}
 		if !info.Shared {
 			h.Token = lock.number("token")
 		}

@@ -15,7 +15,9 @@ def all_or_none_in_order(stage):
     three = hold(driver, "k", limit=5, permits=3, ttl=3000)
     assert driver.try_acquire("k", limit=5, permits=3).token() is None
     one = hold(driver, "k", limit=5, permits=1)
-    assert len(inspect(driver, "k")["grants"]) == 2
+    seen = inspect(driver, "k")
+    permits = dict(zip((grant["token"] for grant in seen["grants"]), seen["permits"], strict=True))
+    assert permits == {three.token(): 3, one.token(): 1}
 
     large = join_queue(driver, "k", limit=5, permits=4)
     small = join_queue(driver, "k", limit=5)

@@ -111,6 +111,7 @@ def every_call_works_or_is_refused(trial):
     assert_lasts(quorum, "k", asked, FOR_EVER_MS)
     seen = driver.send("inspect", key="k")
     assert [grant["token"] for grant in seen.field("grants")] == [lock.token()]
+    assert seen.field("permits") == [1]
     assert driver.send("force_release", inspected=seen.id).field("released")
     assert lock.extend(FOR_EVER_MS).error() == "lost"
 

@@ -167,7 +167,7 @@ func info(t *table, args []string, _ options) (any, error) {
 			ttl = h.expires.Sub(t.now).Milliseconds()
 		}
 		longest = max(longest, ttl)
-		grants = append(grants, map[any]any{"owner": h.owner, "token": h.token, "ttl": ttl})
+		grants = append(grants, map[any]any{"owner": h.owner, "token": h.token, "ttl": ttl, "permits": h.permits})
 	}
 	return map[any]any{"state": "held", "mode": mode, "ttl": longest, "waiters": int64(len(l.queue)), "grants": grants}, nil
 }

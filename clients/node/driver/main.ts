@@ -159,7 +159,8 @@ const operations = {
     const info = await inspect(client, key);
     inspections.set(id, info);
     const grants = info.grants.map(({ owner, token, ttl }) => ({ owner, token, ttl }));
-    return { locked: info.locked, waiters: info.waiters, grants };
+    const permits = info.grants.map((grant) => grant.permits);
+    return { locked: info.locked, waiters: info.waiters, grants, permits };
   },
 
   async force_release({ inspected }: Request) {

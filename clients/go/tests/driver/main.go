@@ -346,7 +346,11 @@ func (r request) inspect(ctx context.Context) answer {
 		}
 		grants = append(grants, grant)
 	}
-	return answer{"locked": info.Locked, "waiters": info.Waiters, "grants": grants}.unless(err)
+	permits := []int{}
+	for _, holder := range info.Holders {
+		permits = append(permits, holder.Permits)
+	}
+	return answer{"locked": info.Locked, "waiters": info.Waiters, "grants": grants, "permits": permits}.unless(err)
 }
 
 func (r request) contend(ctx context.Context) answer {

@@ -14,6 +14,11 @@ export interface Grant {
    * How many times the server counts this owner as holding the lock. `reenter()` is not counted.
    */
   readonly holds: number;
+  /**
+   * How many permits of a semaphore the owner has, or 1 for any other lock. `inspect` always sets
+   * it, but a grant that you build for `forceRelease` does not need it.
+   */
+  readonly permits?: number;
 }
 
 /** The state of a lock on the server, as returned by `inspect`. */
@@ -64,6 +69,7 @@ function serverGrants(key: string, info: Fields): Grant[] {
       token: numberOf(grant.get("token")),
       ttl: numberOf(grant.get("ttl")),
       holds,
+      permits: numberOf(grant.get("permits")) ?? 1,
     };
   });
 }
@@ -72,7 +78,7 @@ function quorumGrants(key: string, info: Fields, shared: boolean): Grant[] {
   const token = shared ? null : numberOf(info.get("token"));
   const ttl = numberOf(info.get("ttl"));
   const owners = info.get("owners") as unknown[];
-  return owners.map((owner) => ({ key, owner: `${owner}`, token, ttl, holds: 1 }));
+  return owners.map((owner) => ({ key, owner: `${owner}`, token, ttl, holds: 1, permits: 1 }));
 }
 
 function fieldsOf(reply: unknown): Fields {

@@ -152,7 +152,8 @@ function positive(name: string, word: string | undefined, max = Number.MAX_SAFE_
 
 function infoOf({ holds, queue }: LockState, now: number): object {
   const grants = holds.map(({ ask, token, ends }) => {
-    return { owner: ask.owner, token, ttl: ends === Infinity ? -1 : Math.ceil(ends - now) };
+    const ttl = ends === Infinity ? -1 : Math.ceil(ends - now);
+    return { owner: ask.owner, token, ttl, permits: ask.permits };
   });
   return {
     state: holds.length > 0 ? "held" : "free",

@@ -45,8 +45,8 @@ def bytes_of(text: str) -> bytes:
 
 
 def _grant(key: Name, grant: dict[str, Any], holds: dict[str, Any]) -> Grant:
-    owner = text_of(grant["owner"])
-    return Grant(key, owner, grant["token"], _seconds(grant["ttl"]), holds.get(owner, 1))
+    owner, ttl = text_of(grant["owner"]), _seconds(grant["ttl"])
+    return Grant(key, owner, grant["token"], ttl, holds.get(owner, 1), grant.get("permits", 1))
 
 
 def _fields(reply: Any) -> dict[str, Any]:

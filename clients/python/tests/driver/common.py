@@ -102,7 +102,8 @@ def describe(info):
         {"owner": each.owner, "token": each.token, "ttl": each.ttl and round(each.ttl * 1000)}
         for each in info.grants
     ]
-    return {"locked": info.locked, "waiters": info.waiters, "grants": grants}
+    permits = [each.permits for each in info.grants]
+    return {"locked": info.locked, "waiters": info.waiters, "grants": grants, "permits": permits}
 
 
 def result_of_work(request):

@@ -34,6 +34,11 @@ public final class LockHolder {
         return found.timeLeft();
     }
 
+    /** Returns how many permits of a semaphore the holder has, or 1 for any other lock. */
+    public int permits() {
+        return found.permits();
+    }
+
     @Override
     public String toString() {
         return "LockHolder[owner=%s, token=%s, timeLeft=%s]"

@@ -316,6 +316,8 @@ public final class Driver {
                 info.isLocked(),
                 "waiters",
                 info.waiters(),
+                "permits",
+                info.holders().stream().map(LockHolder::permits).toList(),
                 "grants",
                 info.holders().stream().map(Driver::describe).toList());
     }

@@ -23,7 +23,12 @@ public record LockState(
      * @param holds how many releases the server needs to end the grant
      */
     public record Holder(
-            Key key, byte[] owner, long holds, OptionalLong token, Optional<Duration> timeLeft) {}
+            Key key,
+            byte[] owner,
+            long holds,
+            int permits,
+            OptionalLong token,
+            Optional<Duration> timeLeft) {}
 
     /**
      * Fails a reply to {@code LOCK.QINFO} that says nothing, as other commands of a quorum fail.
@@ -40,7 +45,7 @@ public record LockState(
         List<Holder> holders = new ArrayList<>();
         for (Object element : Replies.list(info.get("owners"))) {
             if (element instanceof byte[] owner) {
-                holders.add(new Holder(key, owner, 1, token, timeLeft(info)));
+                holders.add(new Holder(key, owner, 1, 1, token, timeLeft(info)));
             }
         }
         return new LockState(isShared(info), timeLeft(info), 0, List.copyOf(holders));
@@ -54,7 +59,8 @@ public record LockState(
             Map<String, Object> grant = Replies.map(element);
             byte[] owner = Replies.as(byte[].class, grant.get("owner"));
             long holds = Replies.as(Long.class, counts.getOrDefault(Replies.text(owner), 1L));
-            holders.add(new Holder(key, owner, holds, token(grant), timeLeft(grant)));
+            int permits = Replies.as(Long.class, grant.getOrDefault("permits", 1L)).intValue();
+            holders.add(new Holder(key, owner, holds, permits, token(grant), timeLeft(grant)));
         }
         return new LockState(
                 isShared(info),

@@ -205,7 +205,11 @@ public final class MemoryAdapter implements Adapter, Adapter.Server {
     }
 
     private static List<Object> grant(Hold hold, long now) {
-        return array("owner", hold.ask.owner(), "token", hold.token, "ttl", timeLeft(hold, now));
+        return array(
+                "owner", hold.ask.owner(),
+                "token", hold.token,
+                "ttl", timeLeft(hold, now),
+                "permits", hold.ask.permits());
     }
 
     private static long timeLeft(Hold hold, long now) {
