@@ -74,12 +74,13 @@ final class Lane {
     }
 
     /**
-     * Makes the current thread a sender, which must call {@link #sendDirect} next. Requests that
-     * come together go through the queue instead, and share pipelines.
+     * Makes the current thread a sender, which must call {@link #sendDirect} next. With two
+     * requests in flight, further ones go through the queue and share pipelines. Queueing the
+     * second one would cost two thread switches for a pipeline of one request.
      */
     synchronized boolean reserveIfQuiet(Attempt attempt) {
         // The worker that has delivered the last reply may not have retired yet.
-        if (inFlight > 0 || canSend() || senders == maxSenders || !attempt.markSent()) {
+        if (inFlight > 1 || canSend() || senders == maxSenders || !attempt.markSent()) {
             return false;
         }
         senders++;
