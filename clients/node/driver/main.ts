@@ -159,7 +159,8 @@ const operations = {
     const info = await inspect(client, key);
     inspections.set(id, info);
     const grants = info.grants.map(({ owner, token, ttl }) => ({ owner, token, ttl }));
-    return { locked: info.locked, waiters: info.waiters, grants };
+    const permits = info.grants.map((grant) => grant.permits);
+    return { locked: info.locked, waiters: info.waiters, grants, permits };
   },
 
   async force_release({ inspected }: Request) {
@@ -185,6 +186,14 @@ const operations = {
   async release(request: Request) {
     ended.add(lockOf(request));
     return { held: await lockOf(request).release() };
+  },
+
+  /** Nothing cancels a release, so this only stops waiting for it. */
+  async cancel_release(request: Request) {
+    ended.add(lockOf(request));
+    void lockOf(request).release();
+    await sleep(request.ms);
+    return OK;
   },
 
   async lost(request: Request) {
@@ -270,9 +279,9 @@ const operations = {
     return OK;
   },
 
-  async revoke({ key }: Request) {
+  async revoke({ key, listener }: Request) {
     memoryServer().revoke(key);
-    return OK;
+    return eventsOrOk(listener);
   },
 
   async set_reachable({ reachable }: Request) {
@@ -284,14 +293,14 @@ const operations = {
     return { keys: memoryServer().heldKeys() };
   },
 
-  async observe({ id, does }: Request) {
+  async observe({ id, does, ms }: Request) {
     const takeLock = () => withLock(client, "listener", () => {});
-    observers.set(id, observe(does, takeLock));
+    observers.set(id, observe(does, ms, takeLock));
     return OK;
   },
 
   async events({ listener }: Request) {
-    return { events: observers.get(listener)?.events.map(describe) };
+    return eventsOrOk(listener);
   },
 
   async unobserve({ listener }: Request) {
@@ -299,9 +308,9 @@ const operations = {
     return OK;
   },
 
-  async close() {
+  async close(request?: Request) {
     await close(client);
-    return OK;
+    return eventsOrOk(request?.listener);
   },
 
   async disconnect() {
@@ -334,6 +343,10 @@ function memoryServer(): MemoryServer {
 
 function textOf(error: unknown): string {
   return error instanceof Error && error.cause ? `${error}: ${textOf(error.cause)}` : `${error}`;
+}
+
+function eventsOrOk(listener: number | undefined): object {
+  return listener === undefined ? OK : { events: observers.get(listener)?.events.map(describe) };
 }
 
 function describe(event: LockEvent): object {
