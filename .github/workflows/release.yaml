@@ -13,8 +13,24 @@ concurrency:
   cancel-in-progress: false
 
 jobs:
+  version:
+    name: The tag names the version
+    runs-on: ubuntu-24.04
+    permissions: {contents: read}
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: |
+          version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
+          if [ "$GITHUB_REF_NAME" != "v$version" ]; then
+            echo "The tag is $GITHUB_REF_NAME, but Cargo.toml has the version $version." >&2
+            exit 1
+          fi
+
   packages:
     name: Packages (${{ matrix.runner }})
+    needs: version
     strategy:
       matrix:
         include:
@@ -45,6 +61,7 @@ jobs:
 
   clients:
     name: Archives of the client packages
+    needs: version
     runs-on: ubuntu-24.04
     permissions: {contents: read}
     steps:
@@ -57,9 +74,29 @@ jobs:
           name: packages-clients
           path: dist/redis?lock*
 
+  # Users build this target themselves, so it is not pushed.
+  addon:
+    name: The module added to ${{ matrix.base }}
+    needs: version
+    strategy:
+      matrix:
+        base: ["redis:8.8", "valkey/valkey:9.1"]
+    runs-on: ubuntu-24.04
+    permissions: {contents: read}
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - name: Build the image, and start it
+        run: |
+          docker build --file packaging/docker/Dockerfile --target addon --build-arg BASE="$BASE" --tag trial .
+          scripts/test-image trial --loadmodule /usr/lib/redis/modules/libredis_lock.so --appendonly yes --appendfsync always
+        env:
+          BASE: ${{ matrix.base }}
+
   release:
     name: Draft of the release
-    needs: [packages, clients]
+    needs: [packages, clients, addon]
     runs-on: ubuntu-24.04
     permissions:
       contents: write # the release
@@ -85,7 +122,7 @@ jobs:
   # Each part of an image is built on a machine of its kind; `index` joins them.
   images:
     name: Image of ${{ matrix.server }} (${{ matrix.architecture }})
-    needs: [packages, clients]
+    needs: [packages, clients, addon]
     strategy:
       matrix:
         server: [redis, valkey]
