@@ -4,11 +4,13 @@ import json
 import os
 import re
 import stat
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
 import bases
 import engine
+from checkout import Checkout
 from engine import Compose, podman, run
 
 from testkit import ROOT, Client, ReplyError, guide, info, wait_until
@@ -16,6 +18,11 @@ from testkit import ROOT, Client, ReplyError, guide, info, wait_until
 PAGE = "deployment.md"
 RELEASED = "f6ac935"
 IMAGES = {"redis": "redis-lock", "valkey": "valkey-lock"}
+# As in the release workflow.
+ADDON_ARGUMENTS = [
+    *("--loadmodule", "/usr/lib/redis/modules/libredis_lock.so"),
+    *("--appendonly", "yes", "--appendfsync", "always"),
+]
 PASSWORDS = {
     "REDISCLI_AUTH": "first",
     "REDIS_LOCK_APPLICATION_PASSWORD": "second",
@@ -212,6 +219,72 @@ def new_server(product, checkout):
     assert "Add --appendonly yes" in engine.logs(container)
 
 
+def folder_for_data(owner: int, *files: str) -> str:
+    """The option that mounts a new folder of the host. A file system's root has lost+found."""
+    folder = engine.SETTINGS / os.urandom(4).hex()
+    folder.mkdir(mode=0o755)
+    for name in files:
+        (folder / name).mkdir()
+    os.chown(folder, owner, owner)
+    return f"--volume={folder}:/data"
+
+
+def start_on(folder: str, image: str, *arguments: str, options: Sequence[str] = ()) -> str:
+    published = "--publish=127.0.0.1:6379:6379"
+    return str(podman("run", "--detach", published, folder, *options, image, *arguments))
+
+
+def hardened_server(_checkout: Checkout) -> None:
+    """A server gets save points only if the user that it ends up as can write to the folder."""
+    changes_user = ["--cap-drop=all", "--cap-add=setuid,setgid"]
+    for folder, options, can_save in (
+        (folder_for_data(999), ["--cap-drop=all"], False),
+        (folder_for_data(999), changes_user, True),
+        (folder_for_data(0), ["--cap-drop=all"], True),
+        (folder_for_data(0), changes_user, False),
+        (folder_for_data(0), [], True),
+        (folder_for_data(0, "lost+found"), [], False),
+    ):
+        container = start_on(folder, "redis-lock", "--appendonly", "no", options=options)
+        client = connect()
+        assert bool(setting(client, "save")) == can_save, (folder, options)
+        assert ("saves nothing" in engine.logs(container)) != can_save
+        client.call("LOCK.QUIET END")
+        assert client.call("LOCK.ACQUIRE order alice 1000") > 0
+        stop(container)
+
+
+def record_and_owners(product: str, _checkout: Checkout) -> None:
+    """The record that root writes keeps no server from its folder."""
+    for folder, options in (
+        (folder_for_data(0), []),
+        (folder_for_data(999, "lost+found"), []),
+        (folder_for_data(999), ["--cap-drop=all", "--cap-add=setuid,setgid,dac_override"]),
+    ):
+        for arguments, before, after in (
+            (["--save", "3600 1"], None, "1"),
+            (["--appendonly", "no"], b"1", "2"),
+            ([], b"2", "3"),
+        ):
+            container = start_on(folder, IMAGES[product], *arguments, options=options)
+            assert connect().call(f"SET data {after} GET") == before
+            assert "cannot" not in engine.logs(container)
+            stop(container)
+
+
+def shared_volume(product: str, _checkout: Checkout) -> None:
+    first = start(IMAGES[product])
+    assert connect().call("LOCK.ACQUIRE order alice 900000") > 0
+    second = podman("run", "--detach", "--volume=data:/data", IMAGES[product])
+    wait_until("the refusal", lambda: "Stop it first" in engine.logs(second), interval=0.5)
+    assert podman("wait", second) == "64"
+    podman("kill", first)
+    podman("wait", first)
+    podman("rm", first)
+    start(IMAGES[product])
+    assert connect().call("LOCK.ACQUIRE order bob 1000") is None
+
+
 def command_with_a_shell(checkout):
     (words,) = re.findall(r"`(exec /usr/share/[^`]*)`", guide.text(PAGE))
     start("redis-lock", "sh", "-c", words, options=["--env=PASSWORD=secret"])
@@ -259,6 +332,7 @@ def existing_service(product, checkout):
     client.call("SAVE")
 
     build_addon(checkout, base)
+    run("env", "DOCKER=podman", ROOT / "scripts/test-image", "redis-with-lock", *ADDON_ARGUMENTS)
     before, after = json.loads(podman("image", "inspect", base, "redis-with-lock"))
     for name in ("Entrypoint", "Cmd", "User", "Env", "WorkingDir", "Volumes"):
         assert after["Config"].get(name) == before["Config"].get(name), name
@@ -339,6 +413,11 @@ CASES = {
     "quorum.yaml: a read-only root, and a lost container": quorum,
     "a new Redis": partial(new_server, "redis"),
     "a new Valkey": partial(new_server, "valkey"),
+    "a hardened Redis without the append-only file": hardened_server,
+    "Redis on folders of the host": partial(record_and_owners, "redis"),
+    "Valkey on folders of the host": partial(record_and_owners, "valkey"),
+    "two containers of Redis on one volume": partial(shared_volume, "redis"),
+    "two containers of Valkey on one volume": partial(shared_volume, "valkey"),
     "a command with a shell": command_with_a_shell,
     "a Redis volume of 0.1.6": partial(released_volume, "redis"),
     "a Valkey volume of 0.1.6": partial(released_volume, "valkey"),

@@ -4,15 +4,16 @@
 use crate::support::{Expect, Wrapper, redis_lock_at, urls};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
-use std::process::{Child, Command};
+use std::process::{Child, Command, Stdio};
 use std::time::UNIX_EPOCH;
 use tempfile::TempDir;
 use testkit::{
-    Flavour, Raw, Reply, ToWords, cli, free_port, module_path, on_servers, path, root, wait_for,
-    wait_until,
+    Flavour, Raw, Reply, ToWords, cli, deadline, free_port, module_path, on_servers, path, root,
+    wait_at_most, wait_for, wait_until,
 };
 
 const OPERATOR: &str = "a&b/$c#";
+const RECORD: &str = "appendonlydir/superseded-by-snapshot";
 
 /// A temporary directory that stands in for a Docker image and its volume. It holds the image's entry point, and copies
 /// of its configuration files with the paths adjusted.
@@ -144,6 +145,37 @@ impl Image {
             .fails(1, words);
     }
 
+    /// Returns what the entry point prints before it starts the server, which the wrong argument then ends.
+    fn warnings(&self, arguments: &str) -> String {
+        let mut command = self.run(arguments);
+        let output = command.args(["--port", "none"]).output().unwrap();
+        let text = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(1), "{arguments}: {text}");
+        text
+    }
+
+    /// Puts a shell script in the place of a program of the base image.
+    fn replace_program(&self, name: &str, script: &str) {
+        // `install` writes the file, since one that this process has had open for writing can be too busy to execute.
+        let text = path(&self.dir, "script");
+        fs::write(&text, format!("#!/bin/sh\n{script}\n")).unwrap();
+        cli::command("install")
+            .args([&text, &path(&self.dir, name)])
+            .succeeds();
+    }
+
+    /// Another container, whose server has this one's folder.
+    fn neighbour(&self, flavour: Flavour, arguments: &str) -> (Self, Command) {
+        let other = Self::new(flavour);
+        let command = other.run(&format!("--dir {} {arguments}", self.dir.path().display()));
+        (other, command)
+    }
+
+    /// Makes this a volume that no release with the record has used.
+    fn remove_record(&self) {
+        fs::remove_file(path(&self.dir, RECORD)).unwrap();
+    }
+
     /// Gives a file the time that a copy would have.
     fn touch(&self, files: &str) {
         next_second();
@@ -200,6 +232,15 @@ fn log_in(mut server: Raw, password: &str) -> Raw {
     assert_eq!(server.call(("AUTH", password)), "OK");
     wait_until("the data to load", || server.call("PING") == "PONG");
     server
+}
+
+fn wait_for_rewrite(server: &mut Raw) {
+    wait_until("the append-only file", || {
+        let info = server.call("INFO persistence");
+        ["aof_rewrite_in_progress:0", "aof_rewrite_scheduled:0"]
+            .iter()
+            .all(|line| info.as_text().contains(line))
+    });
 }
 
 /// Asserts that a transaction survives a restart. Also checks the append-only file's name, which
@@ -464,7 +505,7 @@ on_servers! {
         let mut server = image.start(image.run("--appendonly no"));
         wait_until("the data to load", || server.call("PING") == "PONG");
         server.call("CONFIG SET appendonly yes");
-        wait_until("the file", || server.call("INFO persistence").as_text().contains("aof_rewrite_in_progress:0"));
+        wait_for_rewrite(&mut server);
         server.call("SAVE");
         assert_eq!(image.session("", &["EXISTS data more"]), 2);
     }
@@ -491,10 +532,7 @@ on_servers! {
         assert!(names.any(|name| name.to_str().unwrap().starts_with("appendonlydir.outdated-")));
 
         // Valkey's stock entry point appends a variable.
-        let stock = path(&image.dir, "docker-entrypoint.sh");
-        fs::remove_file(&stock).unwrap();
-        fs::write(path(&image.dir, "stock"), "#!/bin/sh\nexec \"$@\" $VALKEY_EXTRA_FLAGS\n").unwrap();
-        cli::command("install").args([&path(&image.dir, "stock"), &stock]).succeeds();
+        image.replace_program("docker-entrypoint.sh", r#"exec "$@" $VALKEY_EXTRA_FLAGS"#);
         image.run("").env("VALKEY_EXTRA_FLAGS", "--appendonly no").fails(64, "Add --appendonly yes");
 
         let (_, folder) = image.refusal("--appendonly no");
@@ -517,10 +555,117 @@ on_servers! {
         image.stock_session("lock.conf", &["SET stale 1"]);
         image.stock_session("", &["SET data 2"]);
         image.warns("", "copy the volume now, and add --appendonly no");
+        image.remove_record();
         image.touch("dump.rdb appendonlydir/*");
-        image.warns("--appendonly no", "copy the volume now, and add --appendonly yes");
+        image.warns("--appendonly no", "dump.rdb out of the volume, and add --appendonly yes");
         assert_eq!(image.session("--appendonly no", &["GET data"]), "2");
+
+        // Nothing shows which file that server should have loaded.
+        let (_, file) = image.refusal("");
+        fs::remove_file(image.dir.path().join(file)).unwrap();
         assert_eq!(image.session("--appendonly no --appendonly yes", &["GET stale"]), "1");
+    }
+
+    fn a_copy_changes_neither_the_newest_file_nor_whether_a_command_line_starts(flavour) needs(own_config) {
+        let mut image = Image::new(flavour);
+        image.session("", &["SET data 1", "SAVE", "SET data 2"]);
+        image.touch("dump.rdb appendonlydir/*");
+        let (remedy, _) = image.refusal("--appendonly no");
+        assert_eq!(image.session(&remedy, &["GET data"]), "2");
+
+        image.session("--appendonly yes --save 3600 1", &["PING"]);
+        image.session("--appendonly no", &["SET data 3"]);
+        image.touch("dump.rdb appendonlydir/*");
+        assert_eq!(image.session("--appendonly no", &["SET data 4 GET"]), "3");
+        image.touch("dump.rdb appendonlydir/*");
+        assert_eq!(image.session("", &["SET data 5 GET"]), "4");
+
+        // The base now equals the snapshot, and looks newer than the increment.
+        image.touch("appendonlydir/appendonly.aof");
+        image.refusal("--appendonly no");
+        assert_eq!(image.session("", &["GET data"]), "5");
+    }
+
+    fn a_backup_is_restored_as_the_page_says(flavour) needs(own_config) {
+        for rest in [&["SET data damaged"][..], &["DEL data", "BGREWRITEAOF"]] {
+            let mut image = Image::new(flavour);
+            image.session("", &["SET data backup", "SAVE"]);
+            let backup = fs::read(path(&image.dir, "dump.rdb")).unwrap();
+            next_second();
+            let mut server = image.start(image.run(""));
+            wait_until("the data to load", || server.call("PING") == "PONG");
+            server.pipeline(rest.iter().copied());
+            wait_for_rewrite(&mut server);
+            image.stop();
+            fs::write(path(&image.dir, "dump.rdb"), backup).unwrap();
+            let (_, folder) = image.refusal("--appendonly no");
+            assert!(folder.ends_with("/appendonlydir"), "{folder}");
+
+            fs::rename(image.dir.path().join(folder), path(&image.dir, "tmp/moved")).unwrap();
+            let mut server = image.start(image.run("--appendonly no"));
+            wait_until("the data to load", || server.call("PING") == "PONG");
+            assert_eq!(server.call("CONFIG SET appendonly yes"), "OK");
+            wait_for_rewrite(&mut server);
+            server.call("SET later 1");
+            assert_eq!(image.session("", &["MGET data later"]).items(), ["backup", "1"]);
+        }
+    }
+
+    fn the_file_that_a_running_server_switched_on_replaces_the_snapshot(flavour) needs(own_config) {
+        let mut image = Image::new(flavour);
+        image.session("--save 3600 1", &["SET data 1"]);
+        let mut server = image.start(image.run("--appendonly no"));
+        wait_until("the data to load", || server.call("PING") == "PONG");
+        assert_eq!(server.call("CONFIG SET appendonly yes"), "OK");
+        wait_for_rewrite(&mut server);
+        server.call("SET data 2");
+        assert_eq!(image.session("", &["GET data"]), "2");
+    }
+
+    fn a_lock_that_the_snapshot_lacks_gets_no_second_holder_after_a_change_of_mode(flavour) needs(own_config) {
+        let mut image = Image::new(flavour);
+        image.session("--save 3600 1", &["SET data 1"]);
+        let mut server = image.start(image.run("--appendonly no"));
+        wait_until("the data to load", || server.call("PING") == "PONG");
+        server.call("LOCK.QUIET END");
+        assert!(server.call("LOCK.ACQUIRE job alice 60000").as_int() > 0);
+        let reply = image.session("--lock.max-ttl 60000", &["LOCK.ACQUIRE job bob 1000"]);
+        assert_eq!(reply.error_code(), Some("QUIET"));
+    }
+
+    fn servers_with_their_own_files_or_none_share_a_folder(flavour) needs(own_config) {
+        let mut image = Image::new(flavour);
+        image.start(image.run(""));
+        for arguments in ["--appendfilename own.aof", "--appenddirname own", "--appendonly no --dbfilename own.rdb", "--appendonly no --save"] {
+            let (mut other, command) = image.neighbour(flavour, arguments);
+            other.start(command);
+        }
+    }
+
+    fn a_file_system_without_locks_gets_a_warning(flavour) needs(own_config) {
+        let mut image = Image::new(flavour);
+        image.replace_program("flock", "exit 71");
+        image.warns("", "cannot lock");
+        image.session("", &["PING"]);
+    }
+
+    fn a_crash_that_can_lose_locks_gets_a_warning_and_no_new_limit(flavour) needs(own_config) {
+        let loading = format!("--loadmodule {}", module_path().display());
+        for (arguments, warns) in [
+            ("", false),
+            ("--appendfsync everysec", true),
+            ("--no-appendfsync-on-rewrite yes", true),
+            ("--appendfsync everysec --lock.max-ttl 5000", false),
+            ("--appendonly no", false),
+            ("--appendonly no --lock.max-ttl 0", true),
+            (&format!("{loading} --appendonly yes"), true),
+            (&format!("{loading} max-ttl 5000 --appendonly yes"), false),
+        ] {
+            let text = Image::new(flavour).warnings(arguments);
+            assert_eq!(text.contains("Add --lock.max-ttl"), warns, "{arguments}: {text}");
+        }
+        let found = Image::new(flavour).session("--appendfsync everysec", &["CONFIG GET lock.max-ttl"]);
+        assert_eq!(*found.field("lock.max-ttl"), "0");
     }
 
     fn a_volume_starts_if_the_loaded_file_has_its_newest_data(flavour) needs(own_config) {
@@ -555,7 +700,7 @@ on_servers! {
         let mut server = image.start(image.run(""));
         wait_until("the data to load", || server.call("PING") == "PONG");
         server.pipeline(["DEL data", "LOCK.RELEASE long alice", "BGREWRITEAOF"]);
-        wait_until("the file", || server.call("INFO persistence").as_text().contains("aof_rewrite_in_progress:0"));
+        wait_for_rewrite(&mut server);
         assert_eq!(image.session("", &["EXISTS data long"]), 0);
 
         // The settings name other files.
@@ -578,7 +723,7 @@ on_servers! {
         }
         image.session("--appendonly no", &["PING"]);
         image.stock_session("lock.conf", &["SET data 4"]);
-        image.touch("appendonlydir/superseded-by-snapshot");
+        image.touch(RECORD);
         image.touch("dump.rdb");
         assert_eq!(image.session("", &["GET data"]), "4");
     }
@@ -586,10 +731,7 @@ on_servers! {
     fn a_start_after_an_orderly_stop_loads_the_data_once(flavour) needs(own_config) {
         let mut image = Image::new(flavour);
         image.session("--save 3600 1", &["SET data 1"]);
-        let stock = path(&image.dir, "docker-entrypoint.sh");
-        fs::remove_file(&stock).unwrap();
-        fs::write(path(&image.dir, "stock"), "#!/bin/sh\necho >>starts\nexec \"$@\"\n").unwrap();
-        cli::command("install").args([&path(&image.dir, "stock"), &stock]).succeeds();
+        image.replace_program("docker-entrypoint.sh", r#"echo >>starts && exec "$@""#);
         assert_eq!(image.session("--save 3600 1", &["GET data"]), "1");
         assert_eq!(fs::read_to_string(path(&image.dir, "starts")).unwrap(), "\n");
     }
@@ -608,7 +750,21 @@ on_servers! {
         }
         image.warns(&arguments, "saves nothing");
         assert_eq!(*image.session(&arguments, &["SET data 1", "CONFIG GET save"]).field("save"), "");
+        if fs::metadata(&folder).unwrap().uid() == 0 {
+            // Root can write, but the stock entry point changes to a user who cannot.
+            image.replace_program("docker-entrypoint.sh", r#"exec unshare --user "$@""#);
+            image.warns("--appendonly no --dir closed", "saves nothing");
+        }
         fs::set_permissions(&folder, fs::Permissions::from_mode(0o755)).unwrap();
+    }
+
+    fn a_server_that_can_save_refuses_writes_after_a_failed_save(flavour) needs(own_config) {
+        let mut image = Image::new(flavour);
+        let mut server = image.start(image.run("--appendonly no"));
+        wait_until("the data to load", || server.call("PING") == "PONG");
+        fs::create_dir(path(&image.dir, "dump.rdb")).unwrap();
+        server.call("BGSAVE");
+        wait_until("the refusal", || server.call("SET data 1").error_code() == Some("MISCONF"));
     }
 
     fn without_the_append_only_file_the_image_saves_and_limits_leases(flavour) needs(own_config) {
@@ -638,5 +794,36 @@ on_servers! {
         assert_eq!(*found.field("lock.max-ttl"), "5000");
         fs::write(path(&image.dir, "lock.conf"), "").unwrap();
         image.session("", &["PING"]);
+    }
+}
+
+on_servers! {
+    [redis_8_8]
+
+    fn a_second_server_on_a_volume_waits_and_then_refuses(flavour) needs(own_config) {
+        let mut image = Image::new(flavour);
+        let mut server = image.start(image.run(""));
+        wait_until("the data to load", || server.call("PING") == "PONG");
+        assert!(server.call("LOCK.ACQUIRE job alice 900000").as_int() > 0);
+        let rivals = ["", "--appendonly no"].map(|arguments| {
+            let (mut rival, mut command) = image.neighbour(flavour, arguments);
+            rival.server = Some(command.stderr(Stdio::piped()).spawn().unwrap());
+            rival
+        });
+        for mut rival in rivals {
+            // The entry point waits for as long as the usual deadline.
+            wait_at_most(deadline() * 3, || rival.server.as_mut().unwrap().try_wait().unwrap()).expect("a refusal");
+            let output = rival.server.take().unwrap().wait_with_output().unwrap();
+            assert_eq!(output.status.code(), Some(64));
+            assert!(String::from_utf8(output.stderr).unwrap().contains("Stop it first"));
+        }
+
+        // The first server stops only when its successor asks for the lock.
+        let (mut successor, command) = image.neighbour(flavour, "");
+        let first = image.server.as_ref().unwrap().id();
+        successor.replace_program("flock", &format!(r#"kill {first} && PATH=${{PATH#*:}} exec flock "$@""#));
+        let mut server = successor.start(command);
+        wait_until("the data to load", || server.call("PING") == "PONG");
+        assert_eq!(server.call("LOCK.ACQUIRE job bob 1000"), Reply::NilBulk);
     }
 }
