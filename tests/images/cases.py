@@ -309,8 +309,10 @@ def released_volume(product, checkout):
     for command in ("SET data 1", "LOCK.ACQUIRE order alice 900000", "SAVE"):
         client.call(command)
     stop(container)
-    # With the second options, root can neither list the append-only file nor signal the server.
-    for options in ([], ["--cap-drop=all", "--cap-add=setuid,setgid"]):
+    # With the second options, root can neither signal the server nor list the append-only file.
+    # Valkey's stock entry point exits if it cannot list a folder, so it gets that right.
+    capabilities = "setuid,setgid" + ",dac_override" * (product == "valkey")
+    for options in ([], ["--cap-drop=all", f"--cap-add={capabilities}"]):
         container = start(IMAGES[product], options=options)
         client = connect()
         assert client.call("GET data") == b"1"
