@@ -12,7 +12,7 @@ import yaml
 
 def pod(values):
     """The pod that a chart makes of these values; charts differ in the names."""
-    server = values.get("master", values)
+    server = values.get("master") or values.get("replica", values)
     containers = server.get("initContainers") or server["extraInitContainers"]
     mounts = server["extraVolumeMounts"]
     return {

@@ -3,10 +3,9 @@
 #   helm install locks oci://registry-1.docker.io/bitnamicharts/redis --values packaging/kubernetes/redis.yaml
 #
 # `redis-lock` is the image that packaging/docker/Dockerfile builds: name it as your registry does. It is
-# there to copy the library out of; the server is that of the chart.
+# there to copy the library and the command out of; the server is that of the chart.
 #
-# Prefer one server, or quorum.yaml, to Sentinel. With the settings that make its failovers safe, every
-# `helm upgrade` that restarts the pods pauses locking: see "Which layout to choose" in docs/operate/failures.md.
+# For replicas under Sentinel, use sentinel.yaml: a chart's own hooks pause locking at every rollout.
 
 # The chart's default adds replicas, which lack the settings that keep a lock from having two holders.
 architecture: standalone
@@ -15,7 +14,7 @@ master:
   initContainers:
     - name: redis-lock
       image: redis-lock
-      command: [install, -m, "755", /usr/lib/redis/modules/libredis_lock.so, /modules]
+      command: [install, -m, "755", /usr/lib/redis/modules/libredis_lock.so, /usr/local/bin/redis-lock, /modules]
       volumeMounts: &modules
         - {name: modules, mountPath: /modules}
       securityContext:

@@ -3,14 +3,13 @@
 #   helm install locks valkey --repo https://valkey.io/valkey-helm/ --values packaging/kubernetes/valkey.yaml
 #
 # `redis-lock` is the image that packaging/docker/Dockerfile builds: name it as your registry does. It is
-# there to copy the library out of; the server is that of the chart.
+# there to copy the library and the command out of; the server is that of the chart.
 #
-# Prefer one server, or quorum.yaml, to Sentinel. With the settings that make its failovers safe, every
-# `helm upgrade` that restarts the pods pauses locking: see "Which layout to choose" in docs/operate/failures.md.
+# For replicas under Sentinel, use sentinel.yaml: a chart's own hooks pause locking at every rollout.
 extraInitContainers:
   - name: redis-lock
     image: redis-lock
-    command: [install, -m, "755", /usr/lib/redis/modules/libredis_lock.so, /modules]
+    command: [install, -m, "755", /usr/lib/redis/modules/libredis_lock.so, /usr/local/bin/redis-lock, /modules]
     volumeMounts: &modules
       - {name: modules, mountPath: /modules}
     securityContext:

@@ -16,6 +16,7 @@ import data_safety
 import discovery
 import first_installation
 import loading
+import pods
 import refusals
 import resharding
 import script_guards
@@ -36,6 +37,7 @@ def cases():
         (upgrade.upgrade, redis, Monitored),
         (upgrade.from_last_release, valkey, Monitored),
         (refusals.hanging_sentinel, valkey),
+        (pods.rollout, redis),
         (upgrade.restart_nodes_without_persistence, redis),
         (upgrade.upgrade, valkey, Sharded),
         (upgrade.upgrade, oldest, Replicated),

@@ -300,9 +300,9 @@ fn in_values(file: &str) -> String {
 }
 
 #[test]
-fn the_values_start_one_server_at_the_level_restricted() {
+fn the_values_have_the_level_restricted() {
     assert!(packaged("kubernetes/redis.yaml").contains("\narchitecture: standalone\n"));
-    for file in ["redis", "valkey", "quorum"] {
+    for file in ["redis", "valkey", "sentinel", "quorum"] {
         let text = packaged(&format!("kubernetes/{file}.yaml"));
         for words in [
             "runAsNonRoot: true",
@@ -312,6 +312,17 @@ fn the_values_start_one_server_at_the_level_restricted() {
         ] {
             assert!(text.contains(words), "{file}: {words}");
         }
+    }
+}
+
+#[test]
+fn the_values_copy_the_module_and_the_command() {
+    for file in ["redis", "valkey", "sentinel"] {
+        let files = "/usr/lib/redis/modules/libredis_lock.so, /usr/local/bin/redis-lock, /modules]";
+        assert!(
+            packaged(&format!("kubernetes/{file}.yaml")).contains(files),
+            "{file}"
+        );
     }
 }
 

@@ -1,0 +1,90 @@
+"""Runs the two `preStop` commands of the values for Sentinel on plain processes."""
+
+import argparse
+import contextlib
+import os
+import re
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+from support import deployed
+
+from testkit import ROOT, TIMEOUT_S, wait_until
+from testkit.deployments import Installed, Monitored
+
+VALUES = (ROOT / "packaging/kubernetes/sentinel.yaml").read_text()
+PASSWORD = "a&b$c"
+
+
+class Pods(Monitored):
+    """As in the chart, the servers and the Sentinels have one password."""
+
+    def _security(self, maintainer_rules: str = "") -> list[str]:
+        lines = VALUES.partition("commonConfiguration: |-\n")[2].splitlines()
+        settings = [line.strip() for line in lines if "loadmodule" not in line]
+        return [f"requirepass {PASSWORD}", f"masterauth {PASSWORD}", *settings]
+
+    def _sentinel_security(self) -> list[str]:
+        return [f"requirepass {PASSWORD}", f"sentinel auth-pass main {PASSWORD}"]
+
+
+@contextlib.contextmanager
+def pre_stop(
+    section: str, program: Path, server: Installed, login: dict[str, str]
+) -> Iterator[subprocess.Popen[bytes]]:
+    """Runs the section's command, with this server's port and paths."""
+    found = re.search(rf"^{section}:.*? - -c\n +- (.*?)\n(?! {{12}})", VALUES, re.M | re.S)
+    assert found
+    script = " ".join(found[1].split()).replace("6379", str(server.port))
+    script = script.replace("/modules/redis-lock", str(program))
+    script = script.replace("/proc/1/fd/1", str(server.home / "hook.log"))
+    environment = {"PATH": os.environ["PATH"], **login}
+    with subprocess.Popen(["sh", "-c", script], env=environment, stdout=subprocess.DEVNULL) as hook:
+        try:
+            yield hook
+        finally:
+            hook.kill()
+
+
+def replace_pod(program: Path, shard: Pods, number: int, login: dict[str, str]) -> None:
+    """The kubelet runs both hooks at once, and stops each container when its hook has ended."""
+    server, sentinel = shard.servers[number], shard.sentinels[number]
+    with (
+        pre_stop("sentinel", program, server, login) as sentinel_hook,
+        pre_stop("replica", program, server, login) as server_hook,
+    ):
+        server_hook.wait(TIMEOUT_S)
+        log = (server.home / "hook.log").read_text()
+        assert log, "the hook's output must reach the log"
+        assert server.call("ROLE")[0] == b"slave", log
+        assert sentinel_hook.poll() is None, "the Sentinel must outlast its server"
+        server.shut_down(save=False)
+        sentinel_hook.wait(TIMEOUT_S)
+    sentinel.shut_down(save=False)
+    server.start_again()
+    sentinel.start_again()
+    shard.wait_for_replicas()
+    wait_until(
+        "the append-only file is written",
+        lambda: server.info("persistence")["aof_rewrite_in_progress"] == "0",
+    )
+
+
+def rollout(options: argparse.Namespace, flavour: str) -> None:
+    """The chart gives the password as a file, or as a variable if it is told to."""
+    with deployed(Pods, flavour) as shard:
+        file = shard.home / "password"
+        file.write_text(PASSWORD)
+        logins = [{"REDIS_PASSWORD_FILE": str(file)}, {"REDIS_PASSWORD": PASSWORD}]
+        token = shard.primary().call("LOCK.ACQUIRE", "held", "alice", 60000)
+        for turn, login in enumerate(logins):
+            old = shard.primary()
+            old.call("INCR", "count")
+            replace_pod(options.program, shard, shard.servers.index(old), login)
+            primary = shard.primary()
+            assert primary is not old
+            assert int(primary.call("GET", "count")) == turn + 1
+            assert primary.call("LOCK.ACQUIRE", f"fresh{turn}", "bob", 1000) > 0
+            assert primary.call("LOCK.RENEW", "held", "alice", 60000) > 0
+            assert primary.lock("held")["token"] == token
