@@ -17,6 +17,7 @@ import discovery
 import first_installation
 import hold_back
 import loading
+import pods
 import refusals
 import resharding
 import script_guards
@@ -39,6 +40,7 @@ def cases():
         (upgrade.upgrade, redis, Monitored),
         (upgrade.from_last_release, valkey, Monitored),
         (refusals.hanging_sentinel, valkey),
+        (pods.rollout, redis),
         (upgrade.restart_nodes_without_persistence, redis),
         (upgrade.upgrade, valkey, Sharded),
         (upgrade.upgrade, oldest, Replicated),
