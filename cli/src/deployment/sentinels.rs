@@ -161,7 +161,7 @@ impl View {
             "Start the others, or new ones in their place.".to_owned()
         } else {
             format!(
-                "Start the others, or send SENTINEL RESET {} if they are gone for good.",
+                "Start the others, or send SENTINEL RESET {} if they are gone for good and the primary is up.",
                 self.service
             )
         };
@@ -174,7 +174,7 @@ impl View {
     pub(crate) fn lack_of_replica(&self) -> String {
         format!(
             "This Sentinel knows no replica that it could promote. It finds a new one within 10 seconds, if it can \
-             log in to the servers: see SENTINEL REPLICAS {}.",
+             log in to the servers. It skips one that is down, held back or has priority 0: see SENTINEL REPLICAS {}.",
             self.service
         )
     }

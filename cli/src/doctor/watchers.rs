@@ -100,7 +100,7 @@ fn take_lost_replicas(members: &mut Vec<Member>, service: &str) -> Vec<Report> {
         report.next_start = None;
         report.problems.push(format!(
             "The Sentinels know this replica, but it cannot be reached. Start it, or send SENTINEL RESET {service} to \
-             one Sentinel after the other, 30 seconds apart, if it is gone for good."
+             one Sentinel after the other, 30 seconds apart, if it is gone for good and the primary is up."
         ));
         report
     })
