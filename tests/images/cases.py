@@ -272,6 +272,14 @@ def record_and_owners(product: str, _checkout: Checkout) -> None:
             stop(container)
 
 
+def new_folder_that_root_cannot_list(_checkout: Checkout) -> None:
+    """Valkey's stock entry point would exit at the record's folder."""
+    options = ["--cap-drop=all", "--cap-add=setuid,setgid"]
+    container = start_on(folder_for_data(999), "valkey-lock", options=options)
+    assert connect().call("LOCK.ACQUIRE order alice 1000") > 0
+    stop(container)
+
+
 def shared_volume(product: str, _checkout: Checkout) -> None:
     first = start(IMAGES[product])
     assert connect().call("LOCK.ACQUIRE order alice 900000") > 0
@@ -418,6 +426,7 @@ CASES = {
     "a hardened Redis without the append-only file": hardened_server,
     "Redis on folders of the host": partial(record_and_owners, "redis"),
     "Valkey on folders of the host": partial(record_and_owners, "valkey"),
+    "a hardened Valkey on a new folder": new_folder_that_root_cannot_list,
     "two containers of Redis on one volume": partial(shared_volume, "redis"),
     "two containers of Valkey on one volume": partial(shared_volume, "valkey"),
     "a command with a shell": command_with_a_shell,

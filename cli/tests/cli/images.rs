@@ -653,6 +653,37 @@ on_servers! {
         }
     }
 
+    fn a_server_with_another_snapshot_does_not_supersede_the_append_only_file(flavour) needs(own_config) {
+        let mut image = Image::new(flavour);
+        image.session("", &["SET data old", "SAVE", "SET data new"]);
+        next_second();
+        image.session("--dbfilename own.rdb", &["SAVE"]);
+        let others = ["--appendonly no --dbfilename own.rdb", "--appendonly no --dbfilename none.rdb --save"];
+        for arguments in others {
+            image.session(arguments, &["PING"]);
+            assert_eq!(image.session("", &["GET data"]), "new", "{arguments}");
+        }
+
+        // Nor does it bring a superseded file back.
+        image.session("--save 3600 1", &["PING"]);
+        image.session("--appendonly no", &["SET data newest"]);
+        for arguments in others {
+            image.session(arguments, &["PING"]);
+        }
+        assert_eq!(image.session("", &["GET data"]), "newest");
+    }
+
+    fn a_neighbour_without_files_does_not_keep_a_server_from_restarting(flavour) needs(own_config) {
+        let mut image = Image::new(flavour);
+        let mut server = image.start(image.run(""));
+        wait_until("the data to load", || server.call("PING") == "PONG");
+        server.call("SET data 1");
+        let (mut other, command) = image.neighbour(flavour, "--appendonly no --save");
+        other.start(command);
+        assert_eq!(server.call("SAVE"), "OK");
+        assert_eq!(image.session("", &["GET data"]), "1");
+    }
+
     fn a_file_system_without_locks_gets_a_warning(flavour) needs(own_config) {
         let mut image = Image::new(flavour);
         image.replace_program("flock", "exit 71");
