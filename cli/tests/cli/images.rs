@@ -613,8 +613,10 @@ on_servers! {
             assert!(folder.ends_with("/appendonlydir"), "{folder}");
 
             fs::rename(image.dir.path().join(folder), path(&image.dir, "tmp/moved")).unwrap();
-            let mut server = image.start(image.run("--appendonly no"));
+            // These two settings shorten the quiet time from 73 seconds to 3.
+            let mut server = image.start(image.run("--appendonly no --lock.max-ttl 1000 --min-replicas-max-lag 0"));
             wait_until("the data to load", || server.call("PING") == "PONG");
+            wait_until("the quiet time to end", || server.call("INFO lock").as_text().contains("lock_quiet_ms:0"));
             assert_eq!(server.call("CONFIG SET appendonly yes"), "OK");
             wait_for_rewrite(&mut server);
             server.call("SET later 1");
