@@ -133,7 +133,7 @@ def is_settled(shard):
 
 
 def measure(options, cell, program, journal):
-    """Returns None if the shard has no primary without the host that never returns."""
+    """Returns None if the shard accepts no writes without the host that never returns."""
     with deployed(cell.layout, cell.flavour, timeout_s=5) as shard:
         systemd = Systemd(program, options.last / "redis-lock", shard, has_hook=bool(program))
         prepare(options, cell, shard, systemd)
@@ -144,12 +144,12 @@ def measure(options, cell, program, journal):
                 list(threads.map(work, range(len(cell.order))))
             try:
                 wait_until("the shard has settled", lambda: is_settled(shard), interval=0.5)
+                return application.cost()
             except TimeoutError:
                 if cell.away != NEVER:
                     raise
                 application.finish()
                 return None
-            return application.cost()
         finally:
             application.is_over.set()
             journal += systemd.journal
