@@ -1,5 +1,8 @@
 """Several permits: the requests, re-entry and nested blocks. The shared scenarios have the rest."""
 
+import dataclasses
+import pickle
+
 import pytest
 import redis
 from scripted import FakeTimeLock, run_with_fake_time, scripted_client
@@ -24,6 +27,14 @@ def options_sent(permits, reply):
 def test_only_several_permits_send_the_option():
     assert options_sent(1, None) == [["LIMIT", "5"]]
     assert options_sent(3, None) == [["LIMIT", "5", "PERMITS", "3"]]
+
+
+@pytest.mark.parametrize("permits", [1, 3])
+def test_a_grant_shows_its_permits_and_keeps_its_five_fields(permits):
+    with (lock := Lock(MemoryServer(), "k", limit=5, permits=permits)):
+        [grant] = lock.inspect().grants
+    assert grant.permits == pickle.loads(pickle.dumps(grant)).permits == permits
+    assert dataclasses.astuple(grant) == ("k", grant.owner, grant.token, grant.ttl, 1)
 
 
 def test_an_older_module_gives_advice():

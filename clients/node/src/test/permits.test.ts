@@ -57,3 +57,13 @@ test("the refusal of a module without PERMITS says to upgrade it", () => {
   const result = decodeAcquire({ sent: 0, error: new Error("ERR unknown option 'PERMITS'") });
   assert.match(`${Object(result).error}`, /upgrade .* 0\.1\.7 or later/);
 });
+
+test("a grant shows its permits, and still equals an object of its other fields", async () => {
+  for (const permits of [1, 3]) {
+    const server = new MemoryServer();
+    const { token } = await acquire(server, "k", { limit: 5, permits, owner: "a" });
+    const [grant] = (await inspect(server, "k")).grants;
+    assert.equal(grant?.permits, permits);
+    assert.deepEqual(grant, { key: "k", owner: "a", token, ttl: grant?.ttl, holds: 1 });
+  }
+});
