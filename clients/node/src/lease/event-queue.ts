@@ -2,6 +2,7 @@
 // loop.
 
 import type { Channel } from "node:diagnostics_channel";
+import { scheduler } from "node:timers/promises";
 import { warn } from "../protocol/errors.js";
 import { GRACE } from "../protocol/protocol.js";
 import { realTime } from "../transport/clock.js";
@@ -24,6 +25,8 @@ class EventQueue {
   #outgoing: (() => void)[] = [];
   #busyTime = 0;
   #isScheduled = false;
+  /** Until this time, the current backlog keeps the process alive. */
+  #keepsAliveUntil = 0;
   /** The number of events that are being published now. It exceeds 1 if a listener causes one. */
   #depth = 0;
   // Both flags last until the queue is empty.
@@ -45,7 +48,8 @@ class EventQueue {
       this.#incoming.push(publish);
       if (this.#isScheduled) return;
       this.#isScheduled = true;
-      process.on("beforeExit", this.#wait).on("exit", this.#onExit);
+      this.#keepsAliveUntil = now() + GRACE;
+      process.on("beforeExit", this.#onBeforeExit).on("exit", this.#onExit);
       inNextTurn(this.#onTurn);
     } else if (!this.#hasLoggedDrop) {
       this.#hasLoggedDrop = true;
@@ -63,7 +67,7 @@ class EventQueue {
 
   /** Waits up to a second for the pending events, while renewals go on. */
   async drain(): Promise<void> {
-    await this.#wait();
+    await this.#wait(GRACE);
     if (this.#size === 0) return;
     warn(`lock events may be dropped: ${this.#size} are still waiting for a slow listener`);
   }
@@ -72,25 +76,37 @@ class EventQueue {
     return this.#incoming.length + this.#outgoing.length;
   }
 
-  readonly #wait = async () => {
-    const deadline = now() + GRACE;
+  async #wait(time: number): Promise<void> {
+    const deadline = now() + time;
     while (this.#size > 0 && !this.#hasTimedOut && now() < deadline) {
-      await new Promise((resolve) => afterDelay(resolve, 1));
+      // Fake timers from before the import hold back `#onTurn`, but not `scheduler.yield`.
+      const size = this.#size;
+      await scheduler.yield();
+      if (this.#size === size) this.#publishFor(BATCH_TIME);
     }
     this.#hasTimedOut = this.#size > 0;
-  };
+  }
 
   readonly #onTurn = () => {
     try {
       this.#publishFor(BATCH_TIME);
     } finally {
       this.#isScheduled = this.#size > 0;
-      // A backlog must not keep the process alive. Unlike an unreferenced immediate, an
-      // unreferenced timer still wakes the event loop.
-      if (this.#isScheduled) afterDelay(this.#onTurn, 1).unref();
-      else process.off("beforeExit", this.#wait).off("exit", this.#onExit);
+      if (this.#isScheduled) this.#scheduleTurn();
+      else process.off("beforeExit", this.#onBeforeExit).off("exit", this.#onExit);
     }
   };
+
+  #scheduleTurn(): void {
+    const turn = inNextTurn(this.#onTurn);
+    if (now() < this.#keepsAliveUntil) return;
+    // An unreferenced immediate does not wake the event loop, but an unreferenced timer does.
+    turn.unref();
+    afterDelay(() => turn.ref(), 1).unref();
+  }
+
+  // If the backlog has only just let go of the process, the exit may have had its second already.
+  readonly #onBeforeExit = () => this.#wait(Math.min(GRACE, now() - this.#keepsAliveUntil));
 
   readonly #onExit = () => {
     this.flush();

@@ -288,6 +288,43 @@ for (const ending of ["", "process.exit()", "throw new Error('the job failed')"]
   });
 }
 
+test("a short backlog is delivered before the application's beforeExit handler runs", () => {
+  const { stdout } = loseAndEnd(5, 3, 'process.once("beforeExit", () => writeSync(1, "end"))');
+  assert.equal(stdout, `${"lost ".repeat(5)}end`);
+});
+
+test("an exit does not wait again for a backlog that has delayed it for a second", () => {
+  // A second has room for ten events, and the exit may let a few more begin.
+  assert.match(loseAndEnd(50, 100, "").stdout, /^(lost ){1,17}$/);
+});
+
+test("a backlog of more than a second goes on while the program is idle", () => {
+  const ending = `const alive = setTimeout(() => writeSync(1, "stalled"), 30_000);
+    let heard = 0;
+    addListener(() => ++heard === 15 && clearTimeout(alive));`;
+  assert.equal(loseAndEnd(15, 100, ending).stdout, "lost ".repeat(15));
+});
+
+for (const apis of [["setTimeout"], ["setTimeout", "setImmediate"]]) {
+  test(`close waits for a loss after fake timers from before the import: ${apis}`, () => {
+    const program = `
+      require("node:test").mock.timers.enable({ apis: ${JSON.stringify(apis)} });
+      const { acquire, addListener, close } = require("./cjs/index.js");
+      const server = new (require("./cjs/testing/memory-server.js").MemoryServer)();
+      addListener(({ outcome }) => console.log(outcome));
+      acquire(server, "k", { renew: false }).then(async (lock) => {
+        const later = performance.now() + 60_000;
+        performance.now = () => later;
+        lock.signal.aborted;
+        await close(server);
+        console.log("closed");
+      });`;
+    const options = { cwd: new URL("..", import.meta.url), timeout: 60_000 };
+    const { stdout } = spawnSync(process.execPath, ["--eval", program], options);
+    assert.match(`${stdout}`, /^granted\nlost\nclosed\n/);
+  });
+}
+
 test("the README's listener counts each lock, and puts each wait into its request's trace", async (t) => {
   const spans = new InMemorySpanExporter();
   const exporter = new InMemoryMetricExporter(AggregationTemporality.CUMULATIVE);

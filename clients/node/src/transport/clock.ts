@@ -1,7 +1,7 @@
 import { performance as realPerformance } from "node:perf_hooks";
 // Import `setImmediate`, because fake timers replace the global one. A timeout would then not fire
 // until the test advanced the time again.
-import { setImmediate, setTimeout as realSetTimeout } from "node:timers";
+import { setTimeout as realSetTimeout, setImmediate } from "node:timers";
 import { TimeoutError } from "../protocol/errors.js";
 import { ATTEMPT_TIMEOUT, MAX_TIMER } from "../protocol/protocol.js";
 
