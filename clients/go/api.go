@@ -176,6 +176,7 @@ func joinNew(err, failure error) error {
 // the Redis client.
 //
 // Within the same second, Close waits for the listeners to get the events that are pending, such as that of a loss.
+// If the listener of such an event calls Close, it does not wait for them.
 //
 // Close does not release held locks. They are renewed until you release them.
 func (l *Locks) Close() error {

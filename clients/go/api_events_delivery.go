@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"reflect"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -137,6 +139,9 @@ func (s *eventListeners) deliverPending(first pendingEvent) {
 func (s *eventListeners) flush(timeout time.Duration) (left int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if len(s.pending) > 0 && isInBackgroundListener() {
+		return len(s.pending) - 1 // A listener cannot wait for its own event, nor for those behind it.
+	}
 	if drained := s.drained; len(s.pending) > 0 && !s.hasTimedOut {
 		s.mu.Unlock()
 		sleep(context.Background(), timeout, drained)
@@ -147,6 +152,20 @@ func (s *eventListeners) flush(timeout time.Duration) (left int) {
 		s.hasTimedOut = len(s.pending) > 0
 	}
 	return len(s.pending)
+}
+
+// isInBackgroundListener reports whether deliverPending is among the callers. It searches the stack, because a
+// goroutine has no identity and Close takes no context.
+func isInBackgroundListener() bool {
+	name := runtime.FuncForPC(reflect.ValueOf((*eventListeners).deliverPending).Pointer()).Name()
+	callers := make([]uintptr, 256)
+	frames := runtime.CallersFrames(callers[:runtime.Callers(0, callers)])
+	for {
+		frame, hasMore := frames.Next()
+		if frame.Function == name || !hasMore {
+			return frame.Function == name
+		}
+	}
 }
 
 // flushOrWarn is flush for a program that may exit next.

@@ -267,6 +267,35 @@ func TestABlockedListenerKeeps1024EventsAndCostsOneWait(t *testing.T) {
 	})
 }
 
+func TestAListenerThatClosesDoesNotWaitAndWarnsOnlyOfLaterEvents(t *testing.T) {
+	logged := captureLog(t)
+	for behind := range 2 {
+		inMemory(t, func(t *testing.T, server *redislocktest.MemoryServer, locks *redislock.Locks) {
+			allAreLost, waited := make(chan struct{}), make(chan time.Duration, 2)
+			locks.AddListener(func(_ context.Context, e redislock.Event) {
+				if e.Outcome == redislock.OutcomeLost {
+					<-allAreLost
+					began := time.Now()
+					check(t, locks.Close())
+					waited <- time.Since(began)
+				}
+			})
+			for range 1 + behind {
+				_, err := locks.Acquire(t.Context(), "k", redislock.TTL(time.Second), redislock.Fixed())
+				check(t, err)
+				time.Sleep(2 * time.Second)
+			}
+			close(allAreLost)
+			for range 1 + behind {
+				if duration := <-waited; duration != 0 {
+					t.Error("waited for", duration)
+				}
+			}
+			logged.wantCount(t, "lock events may be dropped: ", behind)
+		})
+	}
+}
+
 func TestCloseFindsTheEventOfALossThatTheWorkHasJustSeen(t *testing.T) {
 	captureLog(t)
 	for range 200 {

@@ -27,6 +27,8 @@ const DROP_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// every dropped guard would start a thread.
 const THREAD_IDLE_TIME: Duration = Duration::from_secs(1);
 
+const THREAD_NAME: &str = "redis-lock-events";
+
 /// Identifies a listener for [`Locks::remove_listener`](crate::Locks::remove_listener).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ListenerId(u64);
@@ -143,7 +145,7 @@ impl Events {
         let mut failure = None;
         if !queue.has_thread {
             let events = self.clone();
-            let thread = thread::Builder::new().name("redis-lock-events".into());
+            let thread = thread::Builder::new().name(THREAD_NAME.into());
             failure = thread.spawn(move || events.deliver_pending()).err();
             queue.has_thread = failure.is_none();
         }
@@ -164,7 +166,8 @@ impl Events {
     /// That thread works in real time, while a paused tokio clock would skip any timeout at once.
     /// Tokio does not advance such a clock while a blocking task runs.
     pub(super) async fn flush(self: &Arc<Self>, deadline: Instant) {
-        if locked(&self.queue).unfinished > 0 {
+        // A listener that blocks on `close` cannot wait for itself.
+        if locked(&self.queue).unfinished > 0 && thread::current().name() != Some(THREAD_NAME) {
             let events = self.clone();
             let flushed = spawn_blocking(move || events.block_until_drained(deadline));
             // The timeout matters if all of tokio's blocking threads are busy.
@@ -235,5 +238,25 @@ impl Queue {
         }
         self.last_drop_warning = Some(Instant::now());
         Some(self.dropped)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_listener_does_not_wait_for_its_own_event() {
+        let (events, (sender, flushed)) = (Arc::new(Events::default()), mpsc::channel());
+        let own = events.clone();
+        events.defer(Some(Handle::current()), move |_| {
+            let flush = own.flush(Instant::now() + OVERDUE);
+            sender.send(flush.now_or_never()).unwrap();
+        });
+        assert_eq!(flushed.recv(), Ok(Some(())));
     }
 }
