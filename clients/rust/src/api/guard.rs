@@ -165,6 +165,9 @@ impl LockGuard {
     /// This package never retries the command. However, a cluster connection of redis-rs resends
     /// any command after a disconnect.
     ///
+    /// Concurrent calls, as in `join_all`, can reach the server in any order. Where the order
+    /// matters, await each write before you start the next.
+    ///
     /// # Errors
     ///
     /// Returns [`Error::Lost`] if the lock is no longer held, [`Error::Unsupported`] over a quorum,
