@@ -48,6 +48,8 @@ pub(crate) enum Error {
     WatchWithoutConnection,
     #[error("ERR cannot hold this server back: {0}")]
     CannotHoldBack(String),
+    #[error("ERR '{0}' is not a run_id from INFO")]
+    MalformedRunId(Printable),
     #[error("ERR '{0}' is not a proof from LOCK.QUIET PROOF")]
     MalformedProof(Printable),
     #[error("{code} {0}", code = .0.code())]

@@ -4,7 +4,7 @@ use super::deprecated::state::Deprecated;
 use super::events::Subscriptions;
 use super::eviction::Eviction;
 use super::guardable::Guardable;
-use super::hold_back::HoldBack;
+use super::hold_back::{Departures, HoldBack};
 use super::memory::FullServer;
 use super::neighbours::Neighbours;
 use super::quiet::QuietTimes;
@@ -37,6 +37,7 @@ pub(crate) struct Locks {
     pub(crate) long_held_keys: String,
     pub(crate) quiet: QuietTimes,
     pub(crate) hold_back: HoldBack,
+    pub(crate) departures: Departures,
     /// This server's state as a quorum node.
     pub(crate) node: Node,
     /// Whether the last clean-up of expired quorum leases in `node` ran out of time, so that the timer must resume it.

@@ -1,4 +1,4 @@
-//! `LOCK.QUIET END [PROOF proof] | PROOF | HOLDBACK <ON | OFF>`
+//! `LOCK.QUIET END [PROOF proof] | PROOF | HOLDBACK state [RUNID id] | HELDBACK`
 
 use crate::error::Error;
 use crate::locks::Locks;
@@ -18,15 +18,8 @@ const END: ArgSpec = ArgSpec::block(
 const HOLD_BACK: ArgSpec = ArgSpec::block(
     c"holding-back",
     &[
-        ArgSpec::word(c"HOLDBACK", c"holdback").choice(),
-        ArgSpec::one_of(
-            c"state",
-            &[
-                ArgSpec::word(c"ON", c"on").choice(),
-                ArgSpec::word(c"OFF", c"off").choice(),
-            ],
-        )
-        .choice(),
+        ArgSpec::option(c"HOLDBACK", c"state", ArgKind::Text).choice(),
+        ArgSpec::option(c"RUNID", c"id", ArgKind::Text),
     ],
 );
 
@@ -35,7 +28,7 @@ const HOLD_BACK: ArgSpec = ArgSpec::block(
 /// To end it safely after a failover, send `LOCK.QUIET PROOF` to the demoted primary, and pass the reply to the new
 /// primary with `LOCK.QUIET END PROOF`. The new primary uses it to verify that no lock is missing.
 ///
-/// The stop hook sends `LOCK.QUIET HOLDBACK`: see [`crate::hold_back`].
+/// The stop hook sends `HOLDBACK` and `HELDBACK`: see [`crate::hold_back`].
 pub(crate) struct Quiet;
 
 impl Command<Locks> for Quiet {
@@ -54,6 +47,7 @@ impl Command<Locks> for Quiet {
                 END,
                 ArgSpec::word(c"PROOF", c"get-proof").choice(),
                 HOLD_BACK,
+                ArgSpec::word(c"HELDBACK", c"list-held-back").choice(),
             ],
         )
         .choice()],
@@ -66,14 +60,14 @@ impl Command<Locks> for Quiet {
             return Ok(Reply::Bulk(module.proof(ctx)?.to_string().into_bytes()));
         }
         if subcommand.eq_ignore_ascii_case(b"HOLDBACK") {
-            let state = required(&mut args)?.bytes();
+            return hold_back(ctx, args, module).map(|()| Reply::OK);
+        }
+        if subcommand.eq_ignore_ascii_case(b"HELDBACK") {
             end(&mut args)?;
-            let is_on = state.eq_ignore_ascii_case(b"ON");
-            if !is_on {
-                expect_word(state, b"OFF")?;
-            }
-            module.hold_back.set_leaving(ctx, is_on)?;
-            return Ok(Reply::OK);
+            let ids = module.departures.run_ids();
+            return Ok(Reply::Array(
+                ids.map(|id| Reply::Bulk(id.to_vec())).collect(),
+            ));
         }
         expect_word(subcommand, b"END")?;
         let Some(option) = args.next() else {
@@ -88,6 +82,24 @@ impl Command<Locks> for Quiet {
         module.end_quiet_on_proof(ctx, &proof)?;
         Ok(Reply::OK)
     }
+}
+
+fn hold_back(ctx: Context<'_>, mut args: Args<'_>, module: &mut Locks) -> Result<(), Error> {
+    let state = required(&mut args)?.bytes();
+    let is_on = state.eq_ignore_ascii_case(b"ON");
+    if !is_on {
+        expect_word(state, b"OFF")?;
+    }
+    let Some(option) = args.next() else {
+        return module.hold_back.set_leaving(ctx, is_on);
+    };
+    expect_word(option.bytes(), b"RUNID")?;
+    let text = required(&mut args)?.bytes();
+    end(&mut args)?;
+    let run_id = text.try_into();
+    let run_id = run_id.map_err(|_| Error::MalformedRunId(Printable::new(text)))?;
+    module.departures.set(run_id, is_on);
+    Ok(())
 }
 
 fn expect_word(given: &[u8], word: &[u8]) -> Result<(), arguments::Error> {

@@ -8,7 +8,10 @@
 //! filter records the real priority before any such rewrite, and the module corrects the configuration file before the
 //! server next sleeps. A 0 in a file that nobody has rewritten is the operator's, and stays.
 
+mod departures;
 mod note;
+
+pub(crate) use departures::Departures;
 
 use crate::clock::monotonic_clock;
 use crate::doctor::startup::Startup;

@@ -256,19 +256,31 @@ def sentinel_promotes_no_stale_replica(options, flavour):
         assert has_data(stale)
 
 
-def the_last_replica_stays_eligible(options, flavour):
-    """The other replica has crashed, so holding this one back would leave only staler data."""
+def the_last_replica_is_held_back_only_if_the_other_is(options, flavour):
+    """After the other replica's crash, holding this one back would leave only staler data."""
     with deployed(Monitored, flavour, timeout_s=30) as shard:
-        _, last, crashed = shard.servers
-        crashed.crash()
-        systemd = Systemd(options.program, None, shard, has_hook=True)
-        with ThreadPoolExecutor(1) as threads:
-            hook = threads.submit(systemd.run_hook, last)
-            wait_until("the hook waits", lambda: systemd.has_logged("too few other replicas"))
-            systemd.kill_hooks()
-            hook.result()
-        assert "cmdstat_lock.quiet" not in map(str.lower, last.info("commandstats"))
-        assert not note_of(last).exists()
+        _, last, other = shard.servers
+
+        def will_be_held_back():
+            systemd = Systemd(options.program, None, shard, has_hook=True)
+            with ThreadPoolExecutor(1) as threads:
+                hook = threads.submit(systemd.run_hook, last)
+                wait_until("the hook waits", lambda: systemd.has_logged("too few other replicas"))
+                systemd.kill_hooks()
+                hook.result()
+            return note_of(last).exists()
+
+        def is_known(sentinel):
+            replicas = str(sentinel.call("SENTINEL", "REPLICAS", "main"))
+            return other.info("server")["run_id"] in replicas
+
+        other.crash()
+        assert not will_be_held_back()
+        other.start_again()
+        shard.wait_for_replicas()
+        wait_until("a Sentinel knows it", lambda: any(map(is_known, shard.sentinels)), interval=0.2)
+        Systemd(options.program, None, shard, has_hook=True).stop(other)
+        assert will_be_held_back()
 
 
 def the_hold_has_a_limit(flavour):

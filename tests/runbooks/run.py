@@ -139,7 +139,7 @@ def cases():
             for server in (oldest, redis, valkey)
         ),
         (advice.lax_cluster, redis),
-        (hold_back.the_last_replica_stays_eligible, redis),
+        (hold_back.the_last_replica_is_held_back_only_if_the_other_is, redis),
         (advice.cluster_without_its_primary, redis),
         (loading.load_while_running, oldest),
         (loading.load_while_running, valkey),

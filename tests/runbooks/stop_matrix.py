@@ -32,9 +32,6 @@ QUICK_S, BOOT_S, SLOW_S = 2, 6, 50
 # The host that stops last never returns. The others are away for BOOT_S.
 NEVER = "never"
 WRITES_PER_SECOND = 10
-# If hosts stop further apart, the last replica leaves when its hook times out. It is not held back,
-# so the guarantees list that case as a loss, and it is only compared with the last release.
-HOOK_LIMIT_S = 60
 
 
 class SentinelsElsewhere(SentinelWithSnapshots):
@@ -66,6 +63,7 @@ def patterns():
     orders = ["01", "10", "02", "20", "12", "012", "021", "120", "210"]
     at_once = itertools.product(subsets, [0], [SLOW_S, NEVER, BOOT_S, QUICK_S])
     in_turn = itertools.product(orders, [2, 10], [SLOW_S, NEVER, QUICK_S])
+    # In the first, a replica's hook times out, and writes resume before that replica is back.
     return [("210", 65, 130), *in_turn, *at_once]
 
 
@@ -166,7 +164,7 @@ def check(options, cell, results, journal):
     cost, without = run("with the hook", options.program), run("without", None)
     if not cost:
         return
-    if cell.away != NEVER and cell.layout is not HalfUpgraded and cell.apart_s < HOOK_LIMIT_S:
+    if cell.away != NEVER and cell.layout is not HalfUpgraded:
         assert cost.lost_writes <= (without.lost_writes + WRITES_PER_SECOND if cell.apart_s else 0)
     if cell.away in (QUICK_S, BOOT_S) and len(cell.order) < 3:
         assert cost.pause_s < LONG_PAUSE_S

@@ -56,6 +56,11 @@ impl Instance {
         text_field(&self.0, "flags").is_some_and(|flags| flags.split(',').any(|one| one == flag))
     }
 
+    /// The `run_id` in the instance's last `INFO`. Empty if this Sentinel has had none since its start.
+    pub(crate) fn run_id(&self) -> String {
+        text_field(&self.0, "runid").unwrap_or_default()
+    }
+
     pub(crate) fn address(&self) -> Address {
         Address {
             host: text_field(&self.0, "ip").unwrap_or_default(),

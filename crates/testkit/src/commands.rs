@@ -210,7 +210,7 @@ pub const COMMANDS: &[Described] = &[
         name: "LOCK.QUIET",
         summary: "Ends the pause in granting locks after a restart or failover; unsafe without a proof",
         complexity: "O(1)",
-        syntax: "END [PROOF proof] | PROOF",
+        syntax: "END [PROOF proof] | PROOF | HOLDBACK state [RUNID id] | HELDBACK",
         args: &[("action", "oneof", "")],
         arity: -2,
         flags: "module admin fast",
@@ -389,11 +389,16 @@ impl Described {
             match (*kind, *word) {
                 ("oneof", "") => {
                     let [end, proof, get] = ["end", "proof", "get-proof"].map(display);
+                    let [state, id, list] = ["state", "id", "list-held-back"].map(display);
                     format!(
                         "(name action type oneof arguments ((name ending type block arguments \
                          ((name end type pure-token{end} token END) \
                          (name proof type string{proof} token PROOF flags (optional)))) \
-                         (name get-proof type pure-token{get} token PROOF)))"
+                         (name get-proof type pure-token{get} token PROOF) \
+                         (name holding-back type block arguments \
+                         ((name state type string{state} token HOLDBACK) \
+                         (name id type string{id} token RUNID flags (optional)))) \
+                         (name list-held-back type pure-token{list} token HELDBACK)))"
                     )
                 }
                 ("oneof", _) => {

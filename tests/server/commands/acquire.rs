@@ -695,7 +695,7 @@ on_every_server! {
             "LOCK.MRENEW numkeys key [key ...] owner ttl",
             "LOCK.GUARD key token command [arg [arg ...]]",
             "LOCK.NODE message key owner [arg [arg ...]]",
-            "LOCK.QUIET END [PROOF proof] | PROOF | HOLDBACK <ON | OFF>",
+            "LOCK.QUIET END [PROOF proof] | PROOF | HOLDBACK state [RUNID id] | HELDBACK",
             "LOCK.INFO key [COUNT count] [TOKEN token]",
             "LOCK.QUEUE key [COUNT count]",
             "LOCK.CONTENDED [COUNT count]",

@@ -3,6 +3,7 @@
 //!
 //! The server is told after every poll rather than at the end, because the hook can time out or be killed at any moment.
 
+use super::observer::id;
 use crate::connect::Node;
 use crate::deployment::{Info, Server};
 use crate::failure::{report, status};
@@ -11,9 +12,12 @@ use std::mem;
 
 pub(super) struct HoldBack {
     server: Server,
+    run_id: String,
     is_supported: bool,
     /// What the server last confirmed.
     is_on: bool,
+    /// The primary that was last told `is_on`, and that value.
+    told: Option<(String, bool)>,
     has_warned: bool,
 }
 
@@ -21,8 +25,10 @@ impl HoldBack {
     pub(super) fn new(node: Node, info: &Info) -> Self {
         Self {
             server: Server::new(node),
+            run_id: id(info).to_owned(),
             is_supported: info.can_be_held_back(),
             is_on: false,
+            told: None,
             has_warned: false,
         }
     }
@@ -56,6 +62,20 @@ impl HoldBack {
                 false
             }
         }
+    }
+
+    /// Tells `primary` what the server has confirmed, for the hooks of the other replicas. Returns whether that took a
+    /// request. A failure is not reported: the last replica then just stays eligible, as with an older primary.
+    pub(super) fn tell(&mut self, primary: Node) -> bool {
+        let news = Some((primary.to_string(), self.is_on));
+        if self.told == news || self.told.is_none() && !self.is_on {
+            return false;
+        }
+        self.told = news;
+        let word = if self.is_on { "ON" } else { "OFF" };
+        let request = ("LOCK.QUIET", "HOLDBACK", word, "RUNID", &self.run_id);
+        let _ = Server::new(primary).send(request);
+        true
     }
 
     fn warn(&mut self, cause: impl Display) {

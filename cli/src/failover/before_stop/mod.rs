@@ -225,6 +225,9 @@ impl Hook {
             if !matches!(shard.role, Role::Silent) {
                 let is_wanted = shard.must_hold_back(self.pause.is_some());
                 was_delayed |= self.hold_back.set(is_wanted);
+                if let Some(primary) = self.observer.primary_node() {
+                    was_delayed |= self.hold_back.tell(primary);
+                }
             }
             if is_leaving && was_delayed && now.elapsed() > TURN_MARGIN {
                 continue;

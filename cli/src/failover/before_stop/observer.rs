@@ -10,8 +10,8 @@ use crate::deployment::discovery::{self, Group, Supervisor};
 use crate::deployment::sentinels::{Instance, View};
 use crate::deployment::{Info, Server, is_same};
 use crate::failure::{Failure, Result, report, status};
-use crate::reply::{info_lines, text_field};
-use std::collections::BTreeMap;
+use crate::reply::{info_lines, items, text, text_field};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 const NO_FAILOVER: &str = "cluster-replica-no-failover";
@@ -25,6 +25,7 @@ struct Poll {
     mark: Mark,
     is_volatile: bool,
     can_be_promoted_stale: bool,
+    departures: Vec<String>,
 }
 
 pub(super) struct Observer {
@@ -39,6 +40,8 @@ pub(super) struct Observer {
     is_volatile: bool,
     /// See [`Report::promotes_stale_replicas`]. It stays true after the server that showed it has left.
     promotes_stale_replicas: bool,
+    /// The `run_id` of each replica whose hook has told the primary that it will be held back.
+    departures: BTreeSet<String>,
     sentinels: Poller<View>,
     infos: BTreeMap<String, Info>,
     /// The mark of each `run_id` in `infos`.
@@ -61,6 +64,11 @@ impl Observer {
                 mark: marks.read(server, id(&info))?,
                 is_volatile: is_volatile(server, &info)?,
                 can_be_promoted_stale: !is_cluster || !checks_validity(server)?,
+                departures: if is_cluster {
+                    Vec::new()
+                } else {
+                    departures(server, &info)?
+                },
                 info,
             })
         });
@@ -93,6 +101,7 @@ impl Observer {
             has_volatile_server: false,
             is_volatile: false,
             promotes_stale_replicas: false,
+            departures: BTreeSet::new(),
             sentinels,
             infos: BTreeMap::new(),
             marks: BTreeMap::new(),
@@ -107,7 +116,9 @@ impl Observer {
             self.servers.send();
             self.sentinels.send();
             let replies = self.servers.receive(deadline);
+            self.departures.clear();
             for (name, poll) in &replies {
+                self.departures.extend(poll.departures.iter().cloned());
                 self.has_volatile_server |= poll.is_volatile;
                 self.is_volatile |= poll.is_volatile && *name == self.own.to_string();
                 self.promotes_stale_replicas |= poll.can_be_promoted_stale;
@@ -260,6 +271,8 @@ impl Observer {
                 .known
                 .max(primary.map_or(0, |info| info.replicas().count())),
             primary: primary.map(|info| read_primary(info, self.mark(info))),
+            held_back: replicas.iter().filter(|info| info.is_held_back()).count()
+                + self.count_departed(),
             replicas: replicas.into_iter().map(replica).collect(),
             silent: silent.into_values().collect(),
             has_volatile_server: self.has_volatile_server,
@@ -273,6 +286,20 @@ impl Observer {
                 }
             },
         }
+    }
+
+    /// Counts the replicas that do not reply, and will be held back when they return.
+    fn count_departed(&self) -> usize {
+        let listed = self.views.values().flat_map(|view| &view.replicas);
+        let departed = listed.filter(|one| {
+            self.departures.contains(&one.run_id())
+                && !self.marks.contains_key(&one.run_id())
+                && self.info_at(&one.address()).is_none()
+        });
+        departed
+            .map(Instance::run_id)
+            .collect::<BTreeSet<_>>()
+            .len()
     }
 
     fn replica(&self, info: &Info, primary: Option<&Info>) -> Replica {
@@ -329,6 +356,15 @@ fn is_volatile(server: &mut Server, info: &Info) -> Result<bool> {
     let on_term = text_field(&settings, ON_TERM).unwrap_or_default();
     let has_no_save_points = text_field(&settings, "save").is_some_and(|points| points.is_empty());
     Ok(has_no_save_points && !on_term.split(' ').any(|word| word == "save"))
+}
+
+/// Asks a primary which replicas have left it to be held back. A refusal counts as none.
+fn departures(server: &mut Server, info: &Info) -> Result<Vec<String>> {
+    if !info.is_primary() || !info.can_be_held_back() {
+        return Ok(Vec::new());
+    }
+    let reply = server.send(("LOCK.QUIET", "HELDBACK"))?;
+    Ok(items(&reply).iter().filter_map(text).collect())
 }
 
 /// Whether this cluster node stands for election only if its link to the primary was up recently, and so not after a

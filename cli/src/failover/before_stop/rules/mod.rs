@@ -33,6 +33,8 @@ pub(super) struct Report {
     pub(super) primary: Option<Primary>,
     /// The replicas that replied, excluding the server that is stopping.
     pub(super) replicas: Vec<Replica>,
+    /// How many other replicas are held back, or are away and will be held back when they return.
+    pub(super) held_back: usize,
     /// The replicas that replied only to earlier polls, with any mark that they showed.
     pub(super) silent: Vec<Replica>,
     /// Whether the primary, or a replica that can be promoted, has no persistence.

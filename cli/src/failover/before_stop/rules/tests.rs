@@ -41,6 +41,7 @@ impl Case {
                     mark: Mark::Stopping,
                 }),
                 replicas: vec![REPLICA; replicas],
+                held_back: 0,
                 silent: Vec::new(),
                 has_volatile_server: false,
                 is_volatile: false,
@@ -335,9 +336,13 @@ fn a_replica_of_a_stopping_shard_leaves_only_if_it_is_the_first() {
 #[rustfmt::skip]
 fn a_replica_is_held_back_if_writes_go_on_without_it() {
     type Row = (&'static str, fn(&mut Case), bool, bool);
-    let rows: [Row; 10] = [
+    let rows: [Row; 11] = [
         ("a spare replica", |_| {}, false, true),
-        ("the last replica", Case::lose_replica, false, false),
+        ("the other has crashed", Case::lose_replica, false, false),
+        ("the other has left to be held back", |case| {
+            case.lose_replica();
+            case.report.held_back = 1;
+        }, false, true),
         ("writes are paused", |_| {}, true, false),
         ("they are paused, but it has no link", |case| case.own().is_linked = false, true, true),
         ("the primary is gone", |case| case.report.primary = None, false, false),

@@ -101,10 +101,12 @@ impl Report {
         let Role::Replica { state, .. } = self.role else {
             return false;
         };
-        // Writes stop when the last replica leaves. It has to stay eligible, since a replica that is already away may
-        // have crashed, and so be stale without being held back.
+        // Writes stop when the last replica leaves, but resume if another one returns first. Hold the last one back only
+        // if all others are: one that has crashed is staler, and Sentinel would promote it instead.
+        let linked = self.linked_replicas();
+        let are_others_safe = self.known > self.needed && linked + self.held_back + 1 >= self.known;
         let writes_go_on = self.primary.is_some()
-            && self.linked_replicas() >= self.needed
+            && (linked >= self.needed || are_others_safe)
             && !(is_pausing && state.is_linked);
         // Stale data is better than the empty dataset of a restarted server without persistence.
         let may_have_only_copy = self.has_volatile_server && !self.is_volatile;
