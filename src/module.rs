@@ -148,7 +148,11 @@ impl Module for Locks {
                 self.settings_changed(ctx);
                 self.write_markers(ctx);
             }
-            Event::ReplicasChanged => self.check_replicas(ctx),
+            Event::ReplicasChanged => {
+                self.departures
+                    .on_replicas_changed(monotonic_clock().as_millis());
+                self.check_replicas(ctx);
+            }
             Event::Key(change, name, key) => return self.on_key(ctx, change, name, &key),
         }
         true

@@ -1,5 +1,6 @@
 //! `LOCK.QUIET END [PROOF proof] | PROOF | HOLDBACK state [RUNID id] | HELDBACK`
 
+use crate::clock::monotonic_clock;
 use crate::error::Error;
 use crate::locks::Locks;
 use crate::quiet::end_quiet;
@@ -64,7 +65,7 @@ impl Command<Locks> for Quiet {
         }
         if subcommand.eq_ignore_ascii_case(b"HELDBACK") {
             end(&mut args)?;
-            let ids = module.departures.run_ids();
+            let ids = module.departures.run_ids(monotonic_clock().as_millis());
             return Ok(Reply::Array(
                 ids.map(|id| Reply::Bulk(id.to_vec())).collect(),
             ));
@@ -98,7 +99,9 @@ fn hold_back(ctx: Context<'_>, mut args: Args<'_>, module: &mut Locks) -> Result
     end(&mut args)?;
     let run_id = text.try_into();
     let run_id = run_id.map_err(|_| Error::MalformedRunId(Printable::new(text)))?;
-    module.departures.set(run_id, is_on);
+    module
+        .departures
+        .set(run_id, is_on, monotonic_clock().as_millis());
     Ok(())
 }
 

@@ -3,6 +3,8 @@
 //! The stop hook of the last replica needs it. If that replica were held back while an absent one has merely crashed,
 //! Sentinel would promote the staler of the two.
 
+use super::STOP_WITHIN_MS;
+use lock::time::MonotonicMillis;
 use std::collections::VecDeque;
 
 /// The `run_id` of a server process, from its `INFO`.
@@ -13,18 +15,57 @@ type RunId = [u8; 40];
 const MAX_ENTRIES: usize = 64;
 
 #[derive(Default)]
-pub(crate) struct Departures(VecDeque<RunId>);
+pub(crate) struct Departures(VecDeque<Departure>);
+
+struct Departure {
+    run_id: RunId,
+    /// When the replica drops its note unless it has stopped. `None` once a replica has disconnected in time.
+    expires: Option<MonotonicMillis>,
+}
+
+impl Departure {
+    fn is_valid(&self, now: MonotonicMillis) -> bool {
+        self.expires.is_none_or(|end| now < end)
+    }
+}
 
 impl Departures {
-    pub(crate) fn set(&mut self, run_id: RunId, is_held_back: bool) {
-        self.0.retain(|other| *other != run_id);
+    pub(crate) fn set(&mut self, run_id: RunId, is_held_back: bool, now: MonotonicMillis) {
+        self.0.retain(|other| other.run_id != run_id);
         if is_held_back {
-            self.0.push_front(run_id);
+            let expires = Some(MonotonicMillis(now.0.saturating_add(STOP_WITHIN_MS)));
+            self.0.push_front(Departure { run_id, expires });
             self.0.truncate(MAX_ENTRIES);
         }
     }
 
-    pub(crate) fn run_ids(&self) -> impl Iterator<Item = &RunId> {
-        self.0.iter()
+    /// Takes a change of the connected replicas as the stop of those that have just announced one. The event does not
+    /// name the replica.
+    pub(crate) fn on_replicas_changed(&mut self, now: MonotonicMillis) {
+        self.0.retain(|one| one.is_valid(now));
+        self.0.iter_mut().for_each(|one| one.expires = None);
+    }
+
+    pub(crate) fn run_ids(&self, now: MonotonicMillis) -> impl Iterator<Item = &RunId> {
+        let valid = self.0.iter().filter(move |one| one.is_valid(now));
+        valid.map(|one| &one.run_id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_departure_counts_only_if_a_replica_leaves_in_time() {
+        for (left_at, expected) in [(STOP_WITHIN_MS - 1, 1), (STOP_WITHIN_MS, 0)] {
+            let mut departures = Departures::default();
+            departures.set([b'a'; 40], true, MonotonicMillis(0));
+            departures.on_replicas_changed(MonotonicMillis(left_at));
+            let later = MonotonicMillis(10 * STOP_WITHIN_MS);
+            assert_eq!(departures.run_ids(later).count(), expected);
+            departures.set([b'a'; 40], false, later);
+            assert_eq!(departures.run_ids(later).count(), 0);
+        }
     }
 }

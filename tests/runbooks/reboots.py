@@ -177,8 +177,6 @@ def two_primaries_on_one_host(shard, systemd):
     neighbour = shard.processes[-2]
     name = neighbour.call("CLUSTER", "MYID")
     replicas = [shard.start_node() for _ in range(2)]
-    # The application asks the last process, which has to know the cluster.
-    shard.processes.append(shard.processes.pop(-3))
     for replica in replicas:
         for node in shard.processes:
             if node is not replica:

@@ -45,6 +45,8 @@ class Application:
 
     def __init__(self, shard):
         self.shard = shard
+        # In a cluster, a node of another shard that never stops.
+        self.guide = shard.processes[-1]
         self.token = self.send("LOCK.ACQUIRE", HELD, "alice", LEASE_MS)
         self.grants, self.last_token = [time.monotonic()], self.token
         # The port of the server that acknowledged each write.
@@ -62,7 +64,7 @@ class Application:
             sentinel = (running or self.shard.sentinels)[-1]
             return int(sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main")[1])
         if isinstance(self.shard, Sharded):
-            return max(self.shard.processes[-1].call("CLUSTER", "SLOTS"))[2][1]
+            return max(self.guide.call("CLUSTER", "SLOTS"))[2][1]
         return self.shard.servers[0].port
 
     def send(self, *words):
