@@ -46,7 +46,7 @@ impl Module for Locks {
         self.loaded_at = clocks();
         self.settings_changed(ctx);
         self.quiet_after_start(ctx);
-        self.hold_back.begin(ctx);
+        self.hold_back.begin::<Self>(ctx);
         if let Some(objection) = missing_commands(ctx) {
             ctx.warn(&format!("redis-lock: {objection}"));
         }

@@ -16,10 +16,8 @@ pub(crate) use departures::Departures;
 use crate::clock::monotonic_clock;
 use crate::doctor::startup::Startup;
 use crate::error::Error;
-use crate::locks::Locks;
-use crate::quiet::is_linked;
 use lock::time::MonotonicMillis;
-use module_api::{Context, Filter, Incoming};
+use module_api::{Context, Filter, Incoming, Module};
 use note::{Note, NoteFile};
 use std::ffi::CStr;
 use std::io;
@@ -59,11 +57,11 @@ enum SavedZero {
 
 impl HoldBack {
     /// Acts on the note of the previous run, if there is one. Called when the module is loaded.
-    pub(crate) fn begin(&mut self, ctx: Context<'_>) {
+    pub(crate) fn begin<M: Module>(&mut self, ctx: Context<'_>) {
         self.file = NoteFile::of(ctx);
         let outcome = match self.file.read() {
             Ok(None) => return,
-            Ok(Some(note)) => self.follow(ctx, note),
+            Ok(Some(note)) => self.follow::<M>(ctx, note),
             Err(error) => Err(format!(
                 "cannot read {}: {error}",
                 self.file.path().display()
@@ -78,7 +76,7 @@ impl HoldBack {
         self.store(ctx);
     }
 
-    fn follow(&mut self, ctx: Context<'_>, note: Note) -> Result<(), String> {
+    fn follow<M: Module>(&mut self, ctx: Context<'_>, note: Note) -> Result<(), String> {
         let configured = ctx.setting(PRIORITY).parse().ok();
         self.priority = configured.filter(|one| *one > 0).unwrap_or(note.priority);
         if note.priority > 0 {
@@ -87,14 +85,16 @@ impl HoldBack {
         if configured != Some(self.priority) {
             set_priority(ctx, self.priority)?;
         }
-        if !note.is_stale || self.priority == 0 || !ctx.is_replica() || is_linked(ctx) {
+        // The link can be up already if the module is loaded into a running server.
+        let link = ctx.info(c"replication", c"master_link_status");
+        if !note.is_stale || self.priority == 0 || link.as_deref() != Some("down") {
             return Ok(());
         }
         self.held_until = Some(after(LIMIT_MS));
         // Hold nothing back unless the note can be written, since it may have to keep the priority.
         self.try_store().map_err(|error| self.write_error(&error))?;
         set_priority(ctx, 0)?;
-        self.filter.listen::<Locks>(ctx);
+        self.filter.listen::<M>(ctx);
         ctx.warn(&format!("redis-lock: {}", self.explanation()));
         Ok(())
     }

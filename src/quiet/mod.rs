@@ -20,7 +20,6 @@ mod report;
 mod settings;
 mod state;
 
-pub(crate) use proof::is_linked;
 pub(crate) use state::{QuietTimes, Replicas};
 
 use super::clock::{clocks, monotonic_clock};
@@ -37,7 +36,7 @@ impl Locks {
     /// running for a while by then, so its uptime is passed on as time already waited.
     pub(crate) fn quiet_after_start(&mut self, ctx: Context<'_>) {
         self.find_files(ctx);
-        if is_linked(ctx) {
+        if proof::is_linked(ctx) {
             self.quiet.failover.synced();
         }
         // The server computes its uptime from timestamps in whole seconds, so it can be almost one second too high.

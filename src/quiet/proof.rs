@@ -127,7 +127,7 @@ impl Locks {
 }
 
 /// Whether this is a replica that has finished its initial sync and is connected to its primary.
-pub(crate) fn is_linked(ctx: Context<'_>) -> bool {
+pub(super) fn is_linked(ctx: Context<'_>) -> bool {
     ctx.info(c"replication", c"master_link_status")
         .is_some_and(|status| status == "up")
 }

@@ -6,10 +6,10 @@
 use super::Options;
 use super::edit::Edit;
 use super::instance::Running;
+use super::own_lines::{HEADING, STOCK, loads_module};
 use super::plan::Plan;
 use super::prerequisites;
-use super::remove::loads_module;
-use super::settings::{MAX_LAG, MAX_TTL, MIN_REPLICAS};
+use super::settings::{KEEPALIVE, MAX_LAG, MAX_TTL, MIGRATION, MIN_REPLICAS};
 use crate::config::words::quote;
 use crate::config::{Config, Directive, Origin};
 use crate::connect::Address;
@@ -20,21 +20,6 @@ use crate::reply::{items, text};
 use crate::text::shown;
 use std::os::unix::ffi::OsStrExt;
 use std::path;
-
-/// The comment above the appended lines.
-pub(super) const HEADING: &str = "# Added by redis-lock setup";
-
-const MIGRATION: &str = "cluster-allow-replica-migration";
-const KEEPALIVE: &str = "tcp-keepalive";
-
-/// The settings that can get a line, with the server's defaults.
-pub(super) const STOCK: [(&str, &str); 5] = [
-    (MAX_TTL, "0"),
-    (MIN_REPLICAS, "0"),
-    (MAX_LAG, "10"),
-    (MIGRATION, "yes"),
-    (KEEPALIVE, "300"),
-];
 
 const USUAL_MAX_TTL_MS: u64 = 60_000;
 

@@ -3,11 +3,10 @@
 //! Neither the file's time nor the server's counters show that, since our own steps change both. So this compares
 //! values. [`super::differences`] has the differences that are refused.
 
-use super::additions::{HEADING, STOCK};
 use super::differences::remedy;
 use super::instance::Running;
+use super::own_lines::{HEADING, MODULES, STOCK, loads_module};
 use super::plan::Plan;
-use super::remove::{MODULES, loads_module};
 use crate::config::words::{Word, quote};
 use crate::config::{self, Config, Directive, Origin};
 use crate::reply::{bytes, field};

@@ -14,6 +14,7 @@ mod instance;
 mod leftovers;
 mod login;
 mod order;
+mod own_lines;
 mod plan;
 mod prerequisites;
 mod remove;

@@ -1,12 +1,12 @@
 //! Finds the lines and ACL rules with which a server does not start once the modules are gone.
 
-use super::additions::HEADING;
 use super::differences::undeclared_modules;
 use super::edit::Edit;
 use super::held_back;
 use super::instance::Running;
 use super::leftovers;
 use super::order::hand_back;
+use super::own_lines::{HEADING, MODULES, loads_module};
 use super::plan::Plan;
 use super::replication::check_main_file;
 use crate::config::users::with_selectors;
@@ -15,8 +15,6 @@ use crate::config::{self, Config, Directive, File, Origin};
 use crate::text::{escape, shown};
 use std::collections::BTreeMap;
 use std::ops::Range;
-
-pub(super) const MODULES: [&str; 2] = ["lock", "quorum"];
 
 /// The changes to one file.
 #[derive(Default)]
@@ -40,20 +38,6 @@ impl Changes {
         let lines = config::lines(&text).filter(|line| line.trim_ascii() != HEADING.as_bytes());
         lines.flatten().copied().collect()
     }
-}
-
-/// Whether `line` is the `loadmodule` line of our module `name`. A renamed file is recognised only while it is loaded.
-pub(super) fn loads_module(line: &Directive, name: &str, running: Option<&Running>) -> bool {
-    let file = line
-        .values
-        .first()
-        .filter(|_| line.name == "loadmodule")
-        .and_then(|word| word.path().file_name());
-    let mut loaded = running.iter().flat_map(|running| &running.modules);
-    file.is_some_and(|file| {
-        file.to_string_lossy().contains(&format!("libredis_{name}"))
-            || loaded.any(|(module, path)| module == name && path.file_name() == Some(file))
-    })
 }
 
 pub(super) fn delete_lines(config: &Config, running: Option<&Running>, plan: &mut Plan) {

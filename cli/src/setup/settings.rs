@@ -7,6 +7,8 @@ use redis::Value;
 
 pub(super) const MAX_TTL: &str = "lock.max-ttl";
 pub(super) const MIN_REPLICAS: &str = "min-replicas-to-write";
+pub(super) const MIGRATION: &str = "cluster-allow-replica-migration";
+pub(super) const KEEPALIVE: &str = "tcp-keepalive";
 pub(super) const MAX_LAG: &str = "min-replicas-max-lag";
 
 const PATTERNS: &str = "append* save shutdown-on-* dir dbfilename databases cluster-* masterauth masteruser \
