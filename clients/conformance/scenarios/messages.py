@@ -80,10 +80,17 @@ def every_kind_of_lock_is_claimed(trial):
 @scenario(reach=Reach.PACKAGES, since=(0, 1, 3))
 def killed_waiters_leave_the_lock_idle_for_a_second(trial):
     server = trial.server()
+    before = int(server.info("clients")["connected_clients"])
     victim = trial.driver(server)
     occupy(server, "k")
     queue_up(server, victim, "k", 50, keep=LONGEST_KEEP_MS)
     victim.kill()
+    # Behind a request that is still unread, the server sees the disconnect one turn later. A
+    # release in between would grant the lock to the dead waiter, for its whole lease.
+    wait_until(
+        "the server has seen the disconnects",
+        lambda: int(server.info("clients")["connected_clients"]) <= before,
+    )
     vacate(server, "k")
     assert server.call("LOCK.ACQUIRE", "k", "runner", 1000, "BLOCK", (2 + SLACK_S) * 1000)
 
