@@ -6,6 +6,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 
+from hold_back import is_held_back
 from stops import WRITES
 from support import is_primary
 
@@ -165,8 +166,15 @@ def reboot_with_old_hooks_on_all_but_one_replica(shard, systemd):
 
 
 def reboot_without_the_right_to_pause(shard, systemd):
+    """Writes go on while the first replica leaves, so it is held back instead."""
     deny(shard, "client|pause")
-    reboot_and_the_first_is_promoted(shard, systemd)
+    stopped = stop_hosts(shard, systemd)
+    first = next(server for server in stopped if server is not shard.servers[0])
+    first.start_again()
+    assert is_held_back(first) == bool(systemd.hooked)
+    for server in stopped:
+        if server is not first:
+            server.start_again()
     assert systemd.has_logged("cannot pause the writes") == bool(systemd.hooked)
 
 

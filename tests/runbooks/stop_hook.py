@@ -290,6 +290,7 @@ WHOLE_SHARD = [
     (reboots.reboot, SentinelSavingAtStop),
     (reboots.reboot_with_a_volatile_spare, Sentinel),
     (reboots.reboot_without_client_list, Sentinel),
+    (reboots.reboot_without_the_right_to_pause, Sentinel),
 ]
 # The same, but the outage takes about a lease or more, so the lock may expire.
 LONG_OUTAGE = [
@@ -303,7 +304,6 @@ LONG_OUTAGE = [
 UNANNOUNCED = [
     (reboots.reboot_with_old_hooks_on_the_replicas, Sentinel),
     (reboots.reboot_with_old_hooks_on_all_but_one_replica, Sentinel),
-    (reboots.reboot_without_the_right_to_pause, Sentinel),
 ]
 # In these the hook only has to do no harm.
 COSTLY = [
