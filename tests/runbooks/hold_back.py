@@ -119,6 +119,10 @@ def other_restarts_hold_nothing_back(_options, flavour):
         restart(replica)
         assert_free(replica, 100)
 
+        assert "MAYBE" in refusal(replica, "LOCK.QUIET", "HOLDBACK", "MAYBE")
+        assert "not a run_id" in refusal(replica, "LOCK.QUIET", "HOLDBACK", "ON", "RUNID", "7")
+        assert not note_of(replica).exists()
+
         note_of(replica).mkdir()
         assert "cannot hold this server back" in refusal(replica, "LOCK.QUIET", "HOLDBACK", "ON")
         restart(replica)
@@ -281,6 +285,16 @@ def the_last_replica_is_held_back_only_if_the_other_is(options, flavour):
         wait_until("a Sentinel knows it", lambda: any(map(is_known, shard.sentinels)), interval=0.2)
         Systemd(options.program, None, shard, has_hook=True).stop(other)
         assert will_be_held_back()
+
+
+def a_rollback_keeps_the_priority(flavour, release):
+    """The older module knows nothing of the note, so the file must already have the priority."""
+    with pair_without_primary(flavour) as (_, replica):
+        restart_held_back(replica)
+        replica.call("CONFIG", "REWRITE")
+        replica.restart(release)
+        assert "lock_held_back_ms" not in replica.info("lock")
+        assert priority(replica) == PRIORITY
 
 
 def the_hold_has_a_limit(flavour):

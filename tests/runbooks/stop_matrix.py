@@ -32,6 +32,7 @@ QUICK_S, BOOT_S, SLOW_S = 2, 6, 50
 # The host that stops last never returns. The others are away for BOOT_S.
 NEVER = "never"
 WRITES_PER_SECOND = 10
+LIMIT, ROLLBACK = "the limit of holding back", "the rollback of a held-back replica"
 
 
 class SentinelsElsewhere(SentinelWithSnapshots):
@@ -184,6 +185,8 @@ def run_case(options, case):
     try:
         if isinstance(case, Cell):
             check(options, case, results, journal)
+        elif case == ROLLBACK:
+            hold_back.a_rollback_keeps_the_priority(flavours.newest("redis"), options.last)
         else:
             hold_back.the_hold_has_a_limit(flavours.newest("redis"))
     except Exception as error:
@@ -204,7 +207,7 @@ def main():
     parser.add_argument("--jobs", type=int, default=12, help="how many cells run side by side")
     parser.add_argument("-k", nargs="*", default=[""], help="run the cells with any of these words")
     options = parser.parse_args()
-    cases = ["the limit of holding back", *cells(options.all)]
+    cases = [LIMIT, ROLLBACK, *cells(options.all)]
     chosen = [case for case in cases if any(word in str(case) for word in options.k)]
     run_cases(partial(run_case, options), chosen, str, options.jobs)
 

@@ -613,6 +613,9 @@ on_servers! {
             assert!(folder.ends_with("/appendonlydir"), "{folder}");
 
             fs::rename(image.dir.path().join(folder), path(&image.dir, "tmp/moved")).unwrap();
+            let mut server = image.start(image.run("--appendonly no"));
+            wait_until("the data to load", || server.call("PING") == "PONG");
+            assert_eq!(server.call("LOCK.ACQUIRE job bob 1000").error_code(), Some("QUIET"));
             // These two settings shorten the quiet time from 73 seconds to 3.
             let mut server = image.start(image.run("--appendonly no --lock.max-ttl 1000 --min-replicas-max-lag 0"));
             wait_until("the data to load", || server.call("PING") == "PONG");
