@@ -359,8 +359,8 @@ $(RELEASES)/%/$(LIBRARY):
 
 # A quorum is upgraded from the first release. A primary and its replica are from each, unless BEFORE=v1.2.3 names one.
 FIRST := 0.1.0
-LAST := 0.1.6
-BEFORE ?= 0.1.0 0.1.1 0.1.2 0.1.3 0.1.4 0.1.5 0.1.6
+LAST := 0.1.7
+BEFORE ?= 0.1.0 0.1.1 0.1.2 0.1.3 0.1.4 0.1.5 0.1.6 0.1.7
 upgrade_from = REDIS_LOCK_MODULE_BEFORE="$(abspath $(RELEASES))/$(1)/$(LIBRARY)" scripts/test server -k upgrades_and_roll_backs $(call on,full)
 test-upgrade: export REDIS_LOCK_MODULE_FIRST = $(abspath $(RELEASES))/$(FIRST)/$(LIBRARY)
 test-upgrade: export REDIS_LOCK_MODULE_0_1_3 = $(abspath $(RELEASES))/0.1.3/$(LIBRARY)

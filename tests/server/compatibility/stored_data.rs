@@ -1,4 +1,5 @@
-//! The data files of every release load completely: each hold keeps its owner, token, count, request id and lease.
+//! The data files of every release load completely: each hold keeps its owner, token, count, request id, permits and
+//! lease.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -42,6 +43,13 @@ fn check_holds(server: &Server, release: &Path) {
         let options = match (key.as_str(), owner.as_str()) {
             ("with-id", _) => "REQID r:1",
             ("read", "bob") => "SHARED REQID x",
+            ("several", "carol") => {
+                assert_eq!(grant.field("permits").as_int(), 4, "{hold}");
+                assert_eq!(info.field("permits").as_int(), 5, "{hold}");
+                let request = format!("LOCK.ACQUIRE {key} other 1000 LIMIT 6 PERMITS 2");
+                assert!(server.call(request).is_nil(), "{hold}");
+                continue;
+            }
             _ => continue,
         };
         assert_eq!(
