@@ -34,7 +34,8 @@ use report::{NextStart, Report};
 use serde_json::json;
 
 /// The line that tells the operator that `CONFIG REWRITE` is safe. Operators' scripts search for its first words.
-const WOULD_START: &str = "Every server would start again after CONFIG REWRITE.";
+const WOULD_START: &str =
+    "Every server would start again after CONFIG REWRITE, in case Sentinel or a tool sends it.";
 
 #[derive(Args)]
 pub(crate) struct Options {
