@@ -10,7 +10,9 @@ from report.figures import Figure, Race, digits, figure
 WIDTH, LIBRARY_X, PANELS_X, LABEL_WIDTH = 900, 72, 244, 62
 HEADER, ROW, GROUP_GAP = 62, 16, 8
 BLUE, GREY, INK, FAINT = "#2f6fb0", "#b4bdc7", "#1f2328", "#656d76"
-LEGEND = "Bar: {bar}. Line: the range of the rounds. Each language has its own scale."
+LEGEND = (
+    "Bar: {bar}. Line: the range of the rounds. Compare bars only within one language and column."
+)
 
 
 class Panel(NamedTuple):
