@@ -117,12 +117,12 @@ def remove(everybody):
     old = primary_of(everybody)
     for reader in sorted(everybody, key=lambda reader: reader is old):
         reader.wait_for("aof_rewrite_in_progress", "0")
-        plan = reader.follow("install.md", "redis-lock remove\n")
+        plan = reader.follow("remove.md", "redis-lock remove\n")
         assert "A restart would change" not in plan, plan
         if reader is old and len(everybody) > 1:
             await_sentinels(everybody)
-            reader.follow("install.md", "--without-module")
-        reader.follow("install.md", "remove --yes")
+            reader.follow("remove.md", "--without-module")
+        reader.follow("remove.md", "remove --yes")
         if len(everybody) > 1:
             reader.wait_for("master_link_status", "up")
         assert "redis-lock" not in reader.host.unit("redis-server", "ExecStop")

@@ -151,7 +151,7 @@ def whole_life(options, flavour):
             lambda shell: shell.install(),
             lambda shell: shell.follow("upgrade.md", "systemctl restart", "redis-cli INFO lock"),
             lambda shell: doctor(shell, 0),
-            lambda shell: shell.follow("install.md", "remove --yes"),
+            lambda shell: shell.follow("remove.md", "remove --yes"),
         ):
             data = list(map(write, shells))
             for shell in shells:

@@ -279,7 +279,7 @@ def remove(reader, deployment):
         if isinstance(deployment, Monitored):
             assert "NOT YET" in configure(reader.options, server, "remove", "--yes", status=1)
         if server is old and not is_plain(deployment):
-            reader.type(old, guide.block("install.md", "--without-module"))
+            reader.type(old, guide.block("remove.md", "--without-module"))
         server.process.terminate()
         server.process.wait(120)
         configure(reader.options, server, "remove", "--yes")

@@ -122,14 +122,14 @@ def remove(options, flavour):
             before = other_rights(server)
 
             shell = HostShell(options.program, server)
-            plan = shell.follow("install.md", "redis-lock remove\n")
+            plan = shell.follow("remove.md", "redis-lock remove\n")
             assert "appendfsync always" in plan, plan
             assert "secret" not in plan, plan
             if place == "aclfile":
                 configure(options, server, "remove", "--yes")
                 restart(server)
             else:
-                shell.follow("install.md", "remove --yes")
+                shell.follow("remove.md", "remove --yes")
             assert "Nothing to change" in configure(options, server, "remove", "--yes")
             assert not has_module(server), place
             assert has_data(server), place
