@@ -23,6 +23,7 @@
     clippy::indexing_slicing
 )]
 
+mod first_steps;
 mod guide;
 mod links;
 mod loopback;
@@ -364,8 +365,12 @@ impl<'a> Scene<'a> {
             "redis quorum" => quorum_of(3, flavour),
             _ => vec![Server::start(flavour)],
         };
+        Self::on(servers, language != "redis")
+    }
+
+    fn on(servers: Vec<Server>, is_resp3: bool) -> Self {
         Self {
-            is_resp3: language != "redis",
+            is_resp3,
             servers: servers.into_iter().map(Some).collect(),
             places: HashMap::new(),
             clients: BTreeMap::new(),
@@ -393,7 +398,7 @@ impl<'a> Scene<'a> {
     }
 }
 
-/// Replays an example `redis-cli` session on a new server, or on a quorum of three, and compares every reply.
+/// Replays an example `redis-cli` session on the servers of `scene`, and compares every reply.
 ///
 /// - `> COMMAND` is sent. The lines below it give the expected reply, as `redis-cli --no-raw` shows it. With
 ///   several clients, each has a name: `alice> COMMAND`.
@@ -405,8 +410,7 @@ impl<'a> Scene<'a> {
 /// - Lines that begin with `# ` are comments.
 ///
 /// A session must show every reply.
-fn play(block: &Block, flavour: Flavour) {
-    let mut scene = Scene::new(&block.language, flavour);
+fn play<'a>(block: &'a Block, scene: &mut Scene<'a>) {
     let mut waiting: Vec<&str> = Vec::new();
     let mut names = Names::default();
     let is_text = |line: &&String| !line.is_empty() && !line.starts_with("# ");
@@ -549,6 +553,9 @@ fn check_shell(line: &str, flavour: Flavour) -> Result<(), String> {
             exists(help.status.success(), subcommand)
         }
         ["redis-lock-top", arguments @ ..] => runs_once(&Server::start(flavour), arguments),
+        // `tests/newcomer/trial.py` runs these lines.
+        ["python3", "-m", "venv", _] | [".", "target/venv/bin/activate"] => Ok(()),
+        ["pip", "install", folder] => exists(root().join(folder).is_dir(), folder),
         [".ci/run"] => exists(root().join(".ci/run").is_file(), line),
         // Nothing to check, since Cargo has already built the project for this test.
         ["cargo", "build", "--locked", ..] => Ok(()),
@@ -626,7 +633,7 @@ on_every_server! {
         blocks.extend(blocks_in("redis quorum"));
         assert!(!blocks.is_empty());
         for block in blocks {
-            play(&block, flavour);
+            play(&block, &mut Scene::new(&block.language, flavour));
         }
     }
 

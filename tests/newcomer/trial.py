@@ -67,9 +67,9 @@ def play_session(machine, readme, port):
 
 
 def run_python_example(machine, readme, port):
-    """The README gives the installation as inline commands, before the example."""
-    introduction = readme.partition("```python")[0].rpartition("```")[2]
-    steps = re.findall(r"`((?:sudo|python3|\.|pip) [^`]+)`", introduction)
+    """The section's text names one system package, and its shell block has the other steps."""
+    section = readme.partition("## Client packages")[2]
+    steps = [re.search(r"`(sudo [^`]+)`", section)[1], *block(section, "sh").splitlines()]
     example = block(readme, "python").replace("6379", port)
     output = machine.shell(" && ".join([*steps, f"python3 -c {shlex.quote(example)}"]))
     assert re.search(r"token \d+$", output)

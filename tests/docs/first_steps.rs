@@ -1,0 +1,63 @@
+//! Follows a newcomer's first steps: the README's recipe for a new server, and the first sessions under the shorter
+//! `lock.max-ttl` that the manual advises.
+
+use std::path::Path;
+
+use testkit::{Flavour, Server, module_path, on_every_server};
+
+use crate::{Block, Page, Scene, play, settings};
+
+const READMES: [&str; 2] = ["README.md", "README.zh-CN.md"];
+
+/// The first block of a page in this language.
+fn first_block(page: &str, language: &str) -> Block {
+    let mut blocks = Page::read(page).blocks().into_iter();
+    blocks.find(|block| block.language == language).unwrap()
+}
+
+/// Starts a server with the absolute `dir` and the lines of `recipe`. Each start has another working directory.
+fn start_by_recipe(recipe: &Block, dir: &Path, flavour: Flavour) -> Server {
+    let builder = Server::build(flavour).without_module().without_follower();
+    let mut builder = builder.config("dir", &format!("\"{}\"", dir.display()));
+    let module = format!("\"{}\"", module_path().display());
+    for (name, value) in settings(recipe.lines.iter().map(String::as_str)) {
+        let value = value.replace("/usr/lib/redis/modules/libredis_lock.so", &module);
+        builder = builder.config(name, &value);
+    }
+    builder.start()
+}
+
+on_every_server! {
+    fn a_new_server_grants_at_once_and_keeps_its_locks_through_restarts(flavour) needs(own_config) {
+        for readme in READMES {
+            let (recipe, session) = (first_block(readme, "conf"), first_block(readme, "redis"));
+            let dir = tempfile::tempdir().unwrap();
+            let start = || start_by_recipe(&recipe, dir.path(), flavour);
+            let mut scene = Scene::on(vec![start()], false);
+            play(&session, &mut scene);
+
+            let mut server = scene.servers.remove(0).unwrap();
+            for (key, stop) in [("stopped", Server::shutdown as fn(_) -> _), ("killed", Server::kill)] {
+                let token = server.call(("LOCK.ACQUIRE", key, "alice", 600_000)).as_int();
+                stop(server);
+                server = start();
+                assert_eq!(server.info_number("lock", "lock_quiet_ms"), 0, "{readme}");
+                assert!(server.call(("LOCK.ACQUIRE", key, "bob", 30_000)).is_nil(), "{readme}");
+                assert_eq!(server.call(("LOCK.RELEASE", key, "alice", "TOKEN", token)), 1);
+                assert!(server.call(("LOCK.ACQUIRE", key, "bob", 30_000)).as_int() > token);
+            }
+            // A killed process loses no unsynced write, so only the doctor can tell that a power cut would not either.
+            let advice = server.call("LOCK.DOCTOR");
+            let mut advice = advice.items().iter().map(|line| line.as_text());
+            assert_eq!(advice.find(|line| line.contains("append") || line.contains("max-ttl")), None);
+        }
+    }
+
+    fn the_first_sessions_fit_a_limit_of_30_seconds(flavour) {
+        for page in READMES.into_iter().chain(["docs/operate/install.md", "docs/zh-CN/install.md"]) {
+            let server = Server::start(flavour);
+            assert_eq!(server.call("CONFIG SET lock.max-ttl 30000"), "OK");
+            play(&first_block(page, "redis"), &mut Scene::on(vec![server], false));
+        }
+    }
+}
