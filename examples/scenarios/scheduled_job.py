@@ -20,7 +20,7 @@ def send_invoices():
 
 
 def send_invoices_once():
-    lock = Lock(connect(), KEY, ttl=60, hold_at_least=60)
+    lock = Lock(connect(), KEY, hold_at_least=30)
     if lock.try_acquire():
         try:
             send_invoices()

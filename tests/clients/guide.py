@@ -20,6 +20,8 @@ for page in PAGES:
     program = "\n".join(blocks)
     assert set(re.findall(r"Redis\((.*?)\)", program)) == {"port=6379"}, page
     with temporary(Server) as server:
+        # The examples must fit the shorter limit that the manual advises.
+        server.call("CONFIG", "SET", "lock.max-ttl", 30000)
         subprocess.run(
             [sys.executable, "-c", program.replace("port=6379", f"port={server.port}")],
             env={**os.environ, "PYTHONPATH": str(ROOT / "clients/python")},

@@ -95,14 +95,20 @@ fn the_index_lists_every_page_by_its_file_name() {
     }
 }
 
-/// Runs `late_commit.py` on the SQL in `docs/locks.md`, to check that a former holder's late commit cannot cause a lost
+/// Runs `late_commit.py` on the SQL of both languages, to check that a former holder's late commit cannot cause a lost
 /// update.
 ///
 /// If only writes check the token, the new holder can read a row, the former holder then commits, and the new holder
 /// overwrites that commit. The documented SQL prevents this by having the new holder store its token before it reads.
 #[test]
 fn storing_the_token_before_the_read_makes_a_late_commit_harmless() {
-    let blocks = Page::read("docs/locks.md").blocks().into_iter();
+    for page in ["docs/locks.md", "docs/zh-CN/failures.md"] {
+        try_late_commit(page);
+    }
+}
+
+fn try_late_commit(page: &str) {
+    let blocks = Page::read(page).blocks().into_iter();
     let blocks = blocks.filter(|block| block.language == "sql");
     let sql: Vec<String> = blocks.flat_map(|block| block.lines).collect();
     let mut python = Command::new("python3")
@@ -113,5 +119,5 @@ fn storing_the_token_before_the_read_makes_a_late_commit_harmless() {
     let mut input = python.stdin.take().unwrap();
     input.write_all(sql.join("\n").as_bytes()).unwrap();
     drop(input);
-    assert!(python.wait().unwrap().success());
+    assert!(python.wait().unwrap().success(), "{page}");
 }

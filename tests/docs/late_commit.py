@@ -1,4 +1,4 @@
-"""A commit that lands after its lock was released, with the SQL of docs/locks.md on standard input.
+"""A commit that lands after its lock was released, with the SQL of a page on standard input.
 
 Each holder appends its name to the order's state, so a lost update shows as a missing name.
 """

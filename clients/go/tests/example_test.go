@@ -115,7 +115,7 @@ func redlock(ctx context.Context, first, second string) error {
 }
 
 func scheduledJob(ctx context.Context, locks *redislock.Locks) error {
-	lock, ok, err := locks.TryAcquire(ctx, "nightly", redislock.TTL(time.Minute), redislock.HoldAtLeast(time.Minute))
+	lock, ok, err := locks.TryAcquire(ctx, "nightly", redislock.HoldAtLeast(30*time.Second))
 	if !ok {
 		return err // nil if the lock is busy
 	}

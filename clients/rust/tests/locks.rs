@@ -247,8 +247,7 @@ async fn readme_job_and_force_release() -> Outcome {
     let server = Server::start();
     let locks = connect(&server).await?;
 
-    let minute = Duration::from_secs(60);
-    let job = Lock::new("nightly").ttl(minute).hold_at_least(minute);
+    let job = Lock::new("nightly").hold_at_least(Duration::from_secs(30));
     if let Some(lock) = job.try_acquire(&locks).await? {
         write_report().await;
         lock.release().await?;
