@@ -35,7 +35,8 @@ pub(super) enum SlotQuery {
     Shards,
 }
 
-/// Fails if the node's slot map is empty, or its table has a cycle. If the node replies with an error, the check is skipped.
+/// Fails if the node's slot map is empty. With `SlotQuery::Shards`, also fails if its `CLUSTER NODES` shows a
+/// replication cycle. If the node answers the slot query with an error, the check is skipped.
 pub(super) fn ensure_slots(server: &mut Connection, query: SlotQuery) -> Result<()> {
     let reply = match query {
         SlotQuery::Slots => server.send(cmd("CLUSTER").arg("SLOTS"))?,

@@ -32,7 +32,7 @@ impl Address {
         })
     }
 
-    /// Reads an array of a host and a port.
+    /// Parses an array reply of the form `[host, port]`.
     pub(crate) fn from_reply(reply: &Value) -> Option<Self> {
         let [host, port] = items(reply) else {
             return None;
@@ -58,7 +58,7 @@ impl Display for Address {
     }
 }
 
-/// A server, with the login and the certificates for it.
+/// A server's address, with the credentials and certificates for connecting to it.
 #[derive(Clone)]
 pub(crate) struct Node(pub(crate) ConnectionInfo);
 
@@ -89,7 +89,7 @@ impl Node {
         self.to_string().parse().ok()
     }
 
-    /// The value of `--url` for this server, without its login. `None` for a Unix socket.
+    /// Returns this server's URL for `--url`, without credentials. Returns `None` for a Unix socket.
     pub(crate) fn url(&self) -> Option<String> {
         let Address { host, port } = self.address()?;
         let scheme = if self.is_tls() { "rediss" } else { "redis" };
@@ -198,7 +198,7 @@ pub(crate) struct Connection {
     pub(crate) is_replica: bool,
     /// Whether the coordinator module is loaded, even if `quorum.nodes` is empty.
     pub(crate) is_coordinator: bool,
-    /// Whether to read `CLUSTER NODES` before each `CLUSTER SHARDS`. See [`shards`].
+    /// Whether to check `CLUSTER NODES` for a replication cycle before each `CLUSTER SHARDS`. See [`shards`].
     pub(super) checks_for_cycles: bool,
     stream: redis::Connection,
 }

@@ -120,7 +120,8 @@ impl NodeTable {
         self.lines().find(|line| matches(line))
     }
 
-    /// Names a node whose chain of primaries leads back to itself.
+    /// If the table has a replication cycle, returns the name of a node in it: a node whose chain of primaries leads
+    /// back to itself.
     pub(super) fn cycle(&self) -> Option<String> {
         let pairs = self.lines().map(|line| (&line.id, &line.primary));
         let primaries: HashMap<_, _> = pairs.collect();
@@ -135,7 +136,8 @@ impl NodeTable {
         self.others.iter().any(|line| line.id == id)
     }
 
-    /// The addresses of the other nodes, without those that this node suspects to be down.
+    /// Returns the addresses of the other nodes. Skips nodes that are flagged as failed or possibly failed, are still
+    /// in their handshake, or have no address.
     pub(super) fn healthy_peers(&self) -> impl Iterator<Item = &Address> {
         let flags = ["fail", "fail?", "handshake", "noaddr"];
         let is_healthy = move |line: &&Line| !flags.iter().any(|flag| line.has_flag(flag));

@@ -62,10 +62,10 @@ pub(crate) struct Options {
     default_password: Option<String>,
 }
 
-/// What a server's own configuration says about how to connect to it.
+/// Connection settings that `setup` and `remove` take from a local server's own configuration.
 #[derive(Default)]
 pub(crate) struct Defaults {
-    /// Must be `None` if the options have an address.
+    /// The server's URL. Must be `None` if `Options::has_address` is true, or it would replace the user's URL.
     pub(crate) url: Option<String>,
     pub(crate) password: Option<String>,
     /// The CA certificates, the client certificate and its key.
@@ -157,7 +157,8 @@ impl Options {
             || !matches!(environment::urls(), Ok((_, None)))
     }
 
-    /// Returns the one server that `setup` or `remove` is about. The options override `defaults`.
+    /// Returns the single server that `setup` or `remove` acts on. Settings from the command line or the environment
+    /// override `defaults`.
     pub(crate) fn own_server(&self, defaults: &Defaults) -> Result<Target> {
         let mut options = self.clone();
         if let Some(url) = &defaults.url {

@@ -1,8 +1,8 @@
-//! Sends `CLUSTER SHARDS` to a node that can answer it.
+//! Sends `CLUSTER SHARDS`, but avoids nodes that the command would freeze.
 //!
-//! After a failover, a stale `PONG` can make a node list the old and the new primary as each other's replica, until
-//! its next message from the new primary (valkey#1015). During those seconds, `CLUSTER SHARDS` enters an endless loop
-//! on Redis 7.2 to 8.8, and the server has to be killed.
+//! After a failover, a stale `PONG` can make a node list the old and the new primary as each other's replica
+//! (valkey#1015). This replication cycle lasts some seconds, until the node's next message from the new primary. During
+//! that time, `CLUSTER SHARDS` enters an endless loop on Redis 7.2 to 8.8, and the server has to be killed.
 
 use super::node::{Connection, Node};
 use super::node_table::NodeTable;
@@ -10,10 +10,11 @@ use crate::failure::{Failure, Result, status};
 use crate::reply::{error, text_field};
 use redis::{Value, cmd};
 
-/// Each node that does not answer costs a timeout.
+/// How many other nodes to try if the first node has a cycle. Kept low, since each unresponsive node costs a timeout.
 const MAX_OTHER_NODES: usize = 3;
 
-/// Whether a cycle can freeze the server that sent this reply to `HELLO`. No release of Redis is known to have a fix.
+/// Whether a replication cycle can freeze a server, judging by its `HELLO` reply. There is no upper version limit,
+/// because no release of Redis is known to have a fix.
 pub(super) fn can_freeze(hello: &Value) -> bool {
     let version = text_field(hello, "version").unwrap_or_default();
     let version = version
@@ -22,12 +23,12 @@ pub(super) fn can_freeze(hello: &Value) -> bool {
     text_field(hello, "server").as_deref() == Some("redis") && version.ge([7, 2])
 }
 
-/// Asks `server`, and fails if its table has a cycle. An error reply is returned as a value.
+/// Sends `CLUSTER SHARDS` to `server`, or fails if its node table has a cycle. An error reply is returned as a value.
 pub(super) fn read_own(server: &mut Connection) -> Result<Value> {
     read(server, 0)
 }
 
-/// Like [`read_own`], but asks other nodes if the table has a cycle.
+/// Like [`read_own`], but if the node table of `server` has a cycle, sends the command to other nodes instead.
 pub(super) fn read_any(server: &mut Connection) -> Result<Value> {
     read(server, MAX_OTHER_NODES)
 }
@@ -51,7 +52,7 @@ fn read(server: &mut Connection, max_other_nodes: usize) -> Result<Value> {
     })
 }
 
-/// Returns the reply of `peer`, if that knows the node `member` and has no cycle.
+/// Sends `CLUSTER SHARDS` to `peer`, provided that its node table lists the node id `member` and has no cycle.
 fn read_from_peer(peer: &Node, member: &str) -> Option<Value> {
     let mut peer = peer.open().ok()?;
     let table = node_table(&mut peer).ok()??;
@@ -62,14 +63,16 @@ fn read_from_peer(peer: &Node, member: &str) -> Option<Value> {
     peer.call(cmd("CLUSTER").arg("SHARDS")).ok()
 }
 
-/// Returns `None` if the check is needless or impossible. The latter is no failure, because `CLUSTER SHARDS` nearly
-/// always works: for a viewer with the rights of 0.1.7, and on a node that refuses `CLUSTER NODES` while it loads.
+/// Reads the node table for the cycle check. Returns `None` if the server needs no check, or refuses `CLUSTER NODES`.
+///
+/// A refusal is not an error, because `CLUSTER SHARDS` nearly always works without the check. A node can refuse the
+/// command while it loads its data, and the viewer ACL role of 0.1.7 does not allow it.
 fn node_table(server: &mut Connection) -> Result<Option<NodeTable>> {
     if !server.checks_for_cycles {
         return Ok(None);
     }
     let reply = server.send(cmd("CLUSTER").arg("NODES"))?;
-    // Otherwise each refresh of `top` would add a denial to the ACL log.
+    // After `NOPERM`, stop checking on this connection, or each refresh of `top` would add a denial to the ACL log.
     if error(&reply).is_some_and(|refusal| refusal.starts_with("NOPERM")) {
         server.checks_for_cycles = false;
     }

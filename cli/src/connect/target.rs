@@ -45,7 +45,7 @@ impl Target {
         self.first_to_succeed(named).ok()
     }
 
-    /// The environment variables with which another run of this command would log in as this one does.
+    /// Returns the environment variables that give another `redis-lock` process the same credentials as this one.
     pub(crate) fn logins(&self) -> Vec<(&'static str, String)> {
         let server = self.seeds.first().map(|node| node.0.redis_settings());
         let values = [
