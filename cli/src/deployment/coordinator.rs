@@ -15,7 +15,8 @@ pub(crate) struct Listed {
     pub(crate) address: Address,
     /// The error that the coordinator reports for this node, unless it is `NOPERM`.
     pub(crate) fault: Option<String>,
-    /// The `NOPERM` error with which the node denies the command for votes, whatever the key.
+    /// The node's `vote-error`, if it is a `NOPERM` error. It means that the node's ACL denies the coordinator the
+    /// voting command itself, not just access to one key.
     pub(crate) denial: Option<String>,
     /// The latency of the node's last late vote on an acquire, renewal or release. `None` unless the coordinator
     /// currently considers the node slow.

@@ -56,7 +56,8 @@ impl Instance {
         text_field(&self.0, "flags").is_some_and(|flags| flags.split(',').any(|one| one == flag))
     }
 
-    /// The `run_id` in the instance's last `INFO`. Empty if this Sentinel has had none since its start.
+    /// The `run_id` from the instance's latest `INFO` reply. Empty if this Sentinel has received no such reply since
+    /// the Sentinel started.
     pub(crate) fn run_id(&self) -> String {
         text_field(&self.0, "runid").unwrap_or_default()
     }

@@ -71,7 +71,7 @@ impl Info {
         info_field(&self.0, name).unwrap_or_default()
     }
 
-    /// The numbers of a version field, such as `redis_version`. Empty if the field is absent.
+    /// Splits a version field, such as `redis_version`, into its numeric components. Empty if the field is absent.
     pub(crate) fn version(&self, name: &str) -> Vec<u32> {
         let parts = self.field(name).split('.');
         parts.map_while(|part| part.parse().ok()).collect()

@@ -1,11 +1,12 @@
-//! The words by which `setup` and the doctor's checks of files recognise lines of `LOCK.DOCTOR`.
+//! Recognises `LOCK.DOCTOR` lines by their wording, for `setup` and for the doctor's checks of configuration files.
 //!
-//! Released modules report these facts only in English, so this file has to match every release. The tests below have
-//! the released lines, and `tests/runbooks/set_up_plans.py` tries the real modules.
+//! Released modules report these facts only as English text, so the patterns here must match the wording of every
+//! release. The tests below contain the released lines, and `tests/runbooks/set_up_plans.py` runs against the real
+//! modules.
 
 use std::ffi::OsStr;
 
-/// The settings that identify a problem, because its remedy names them.
+/// The settings that can be a problem's `Topic`. A problem is recognised by the setting that its advice names.
 const SETTINGS: [&str; 6] = [
     "lock.max-ttl",
     "min-replicas-to-write",
@@ -15,11 +16,11 @@ const SETTINGS: [&str; 6] = [
     "tcp-keepalive",
 ];
 
-/// What a problem is about.
+/// The subject of a problem that the doctor reports. `setup` uses it to skip the problems that it need not repeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Topic {
     Setting(&'static str),
-    /// A quiet time that is counting down.
+    /// The server is in a quiet time (a pause on grants) that will end by itself.
     QuietTime,
 }
 

@@ -71,7 +71,7 @@ pub(crate) enum Supervisor {
 pub(crate) struct Electorate {
     voters: usize,
     online: usize,
-    /// Whether this shard's own primary has slots, and so a vote in the other shards' elections.
+    /// Whether this shard's primary owns slots, and therefore votes in the other shards' elections.
     pub(crate) has_vote: bool,
 }
 
@@ -184,8 +184,9 @@ impl Entry {
     }
 }
 
-/// Keeps one group per primary, since a node that has missed a failover may list one shard as two. Prefers the group
-/// in which the most servers answered: the other may know a replica only by an address that is unreachable from here.
+/// Keeps one group per primary, since a node that has missed a failover may list one shard as two. Prefers the group in
+/// which the most servers answered, because the duplicate may list a replica under an address that is unreachable from
+/// this host.
 fn one_per_primary(mut groups: Vec<Group>) -> Vec<Group> {
     groups.sort_by_key(|group| {
         let name = group.servers.first().map(|first| first.node.to_string());
