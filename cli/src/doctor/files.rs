@@ -1,4 +1,5 @@
-//! Warns of surprises in the files of a server on this host. No command shows them, so other hosts are not checked.
+//! Warns of problems in a server's configuration and data files that would appear at its next start. Only servers on
+//! this host are checked, since no command shows those files.
 
 use super::report::Report;
 use crate::config::{Config, users};
@@ -18,7 +19,8 @@ pub(super) fn examine(config: &Config, info: &Info, report: &mut Report) {
     }
 }
 
-/// `CONFIG REWRITE` adds a `user default` line, which wins over any later change of `requirepass` (redis/redis#13497).
+/// Returns a warning if the server would ignore `requirepass` at its next start. `CONFIG REWRITE` adds a `user default`
+/// line, which overrides any later change of `requirepass` (redis/redis#13497).
 fn ignored_password(config: &Config) -> Option<String> {
     let password = users::required_password(config)?;
     let user = users::saved(config).remove(users::DEFAULT)?;

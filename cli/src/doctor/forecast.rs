@@ -83,7 +83,8 @@ pub(super) fn restart_loss(members: &[Member]) -> Option<String> {
     Some(loss_with_replicas(&names, primary.lacks_append_only_file()))
 }
 
-/// Describes what a restart erases if the servers `names` of a shard have no append-only file.
+/// Describes the data that a restart can lose in a shard with replicas. `names` lists the servers that have no
+/// append-only file, and `includes_primary` says whether the primary is one of them.
 pub(crate) fn loss_with_replicas(names: &str, includes_primary: bool) -> String {
     let who = if includes_primary {
         "A primary without it"

@@ -19,8 +19,8 @@ const IS_REPLICA: &str = "This server grants no locks now: it is a replica";
 /// would otherwise count as a problem.
 const OLD_VALKEY: &str = "This version of Valkey";
 
-/// The words with which older modules advise enabling the append-only file, each with the doctor's replacement. The
-/// first skips the checks that make it safe, and the second names steps that are not on that page.
+/// Advice from older modules on enabling the append-only file, paired with the text that the doctor prints instead. The
+/// first piece of advice skips the safety checks. The second refers to steps that are not in setup.md.
 const OUTDATED_ADVICE: [(&str, &str); 2] = [
     (
         "Send CONFIG SET appendonly yes",

@@ -106,7 +106,8 @@ pub(crate) struct Problem {
     pub(crate) topic: Option<Topic>,
 }
 
-/// The deployment's problems. A missing module is not among them.
+/// Returns the problems that the doctor finds in the deployment. Errors that keep a server from being examined, such as
+/// a missing module, are left out.
 pub(crate) fn problems(target: &Target) -> Result<Vec<Problem>> {
     let mut problems = Vec::new();
     for report in examine_all(target)?.reports {

@@ -34,7 +34,7 @@ pub(super) struct Report {
     /// overall verdict on restarts, as for a Sentinel.
     #[serde(skip)]
     pub(super) next_start: Option<NextStart>,
-    /// The topics of those `problems` that have one, so that `setup` need not search their text.
+    /// Maps the text of a problem to its topic, if it has one, so that `setup` need not parse the text.
     #[serde(skip)]
     pub(super) topics: HashMap<String, Topic>,
 }

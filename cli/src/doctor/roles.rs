@@ -5,7 +5,8 @@ use crate::config::Config;
 use crate::deployment::{is_same, wording};
 use crate::text::shown;
 
-/// Only the servers on this host are checked, since no command shows a server's file.
+/// Compares each server's current role with the `replicaof` in its configuration file. Only servers on this host are
+/// checked, since no command shows that file.
 pub(super) fn compare_with_files(members: &mut [Member]) {
     for member in members {
         let warning = difference(member);
@@ -14,7 +15,8 @@ pub(super) fn compare_with_files(members: &mut [Member]) {
 }
 
 fn difference(member: &Member) -> Option<String> {
-    // The command line overrides the file, and the module has its own warning for that.
+    // Skip a server that has `replicaof` on its command line. That overrides the file, and `LOCK.DOCTOR` already warns
+    // about it.
     let mut notes = member.report.warnings.iter();
     if notes.any(|line| wording::has_role_on_command_line(line)) {
         return None;

@@ -12,7 +12,7 @@ pub(super) const MAX_TTL: &str = "lock.max-ttl";
 pub(super) const MIN_REPLICAS: &str = "min-replicas-to-write";
 pub(super) const MAX_LAG: &str = "min-replicas-max-lag";
 
-/// Why a primary with one replica is a bad layout, and the ways out.
+/// The message that explains why a primary should not have just one replica, and names the alternatives.
 pub(crate) const ONE_REPLICA: &str = "With the min-replicas-to-write that locks need, the loss or restart of either \
                                       server stops all writes, not only locks. Add a second replica, or use a \
                                       separate server for locks alone.";

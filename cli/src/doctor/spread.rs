@@ -1,4 +1,5 @@
-//! Warns if one host has so many of a cluster's primaries that the others could elect no replica without it.
+//! Warns if one host runs so many of a cluster's primaries that, if it failed, the remaining primaries would lack the
+//! majority to elect a replica.
 
 use super::member::Member;
 use super::report::Report;
@@ -7,7 +8,7 @@ use crate::deployment::discovery::Link;
 use std::collections::{BTreeSet, VecDeque};
 use std::net::ToSocketAddrs;
 
-/// The primary of a shard with slots, and then the replicas that could take over now.
+/// The servers of a shard that owns slots: first the primary, then the replicas that could be promoted now.
 pub(super) struct Shard(Vec<Node>);
 
 impl Shard {
@@ -24,7 +25,8 @@ impl Shard {
     }
 }
 
-/// Adds the warning to the report of one of the crowded host's primaries, unless no failover would improve the spread.
+/// Warns of a crowded host, one that runs at least half of the primaries, in the report of one of those primaries. Does
+/// not warn if failovers could not spread the primaries more evenly.
 pub(super) fn judge(shards: &[Shard], reports: &mut [Report]) {
     let hosts: Vec<Vec<String>> = shards
         .iter()
@@ -57,7 +59,8 @@ pub(super) fn judge(shards: &[Shard], reports: &mut [Report]) {
     }
 }
 
-/// Resolves a name, since each node of one host may announce its own.
+/// Identifies a node's host by its lowest IP address. Host names are resolved, since nodes on the same host may
+/// announce different names.
 fn host_of(node: &Node) -> String {
     let Some(address) = node.address() else {
         return node.to_string();
@@ -71,14 +74,17 @@ fn load<H: Ord>(primaries: &[&H], host: &H) -> usize {
     primaries.iter().filter(|other| **other == host).count()
 }
 
-/// The host with the most primaries, and their number.
+/// Returns the host that runs the most primaries, and how many it runs.
 fn busiest<'h, H: Ord>(primaries: &[&'h H]) -> Option<(&'h H, usize)> {
     let loads = primaries.iter().map(|host| (*host, load(primaries, host)));
     loads.max_by_key(|(_, count)| *count)
 }
 
-/// Each of `shards` lists the hosts of its servers, with the primary's first. Returns the index of the server that
-/// should be each shard's primary. `None` if every host can be spared, or if the busiest host cannot be relieved.
+/// Plans a more even spread of the primaries over the hosts. Each entry of `shards` lists the hosts of one shard's
+/// servers, starting with the primary's host.
+///
+/// Returns, for each shard, the index of the server that should be its primary. Returns `None` if the cluster would
+/// survive the loss of any one host, or if failovers cannot lower the highest number of primaries on a host.
 fn better_spread<H: Ord>(shards: &[Vec<H>]) -> Option<Vec<usize>> {
     let mut chosen = vec![0; shards.len()];
     let mut best = None;
@@ -91,7 +97,7 @@ fn better_spread<H: Ord>(shards: &[Vec<H>]) -> Option<Vec<usize>> {
         if best.as_ref().is_none_or(|(lowest, _)| count < *lowest) {
             best = Some((count, chosen.clone()));
         }
-        // An election needs more than half of the primaries.
+        // An election needs the votes of more than half of the primaries, so no host may run half of them or more.
         let is_crowded = count * 2 >= shards.len();
         let Some(moves) = is_crowded
             .then(|| relieve(shards, &primaries, host))
@@ -106,8 +112,9 @@ fn better_spread<H: Ord>(shards: &[Vec<H>]) -> Option<Vec<usize>> {
     }
 }
 
-/// Finds the shortest chain of failovers that takes one primary from `crowded` to a host with at least two fewer. Each
-/// host on the way gains one and loses one. Returns each shard's number, with the index of its new primary.
+/// Finds the shortest chain of failovers that moves one primary from the host `crowded` to a host with at least two
+/// fewer primaries. Each intermediate host gains one primary and loses another. Returns the failovers as pairs of a
+/// shard's index and the index of its new primary.
 fn relieve<H: Ord>(
     shards: &[Vec<H>],
     primaries: &[&H],
@@ -135,7 +142,7 @@ mod tests {
 
     #[test]
     fn only_a_crowded_host_that_can_be_relieved_gets_failovers() {
-        // Each word is a shard, and each letter a server's host.
+        // Each word of `layout` is a shard, and each letter is the host of one server, starting with the primary.
         for (layout, expected) in [
             ("abc bca cab", None),
             ("aaa aaa aaa", None),

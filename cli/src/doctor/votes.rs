@@ -1,5 +1,5 @@
-//! Warns of a quorum's node whose ACL denies the coordinators' votes. `LOCK.QINFO` needs no right to write, so it does
-//! not show all such nodes.
+//! Warns if the ACL of a quorum node rejects the coordinators' vote requests. `LOCK.QINFO` does not reveal every such
+//! node, because it needs no write permission.
 
 use super::member::Member;
 use crate::config::words::split_at_spaces;
@@ -37,7 +37,7 @@ fn denials(node: &mut Server) -> Result<Vec<String>> {
             continue;
         }
         let denial = format!("NOPERM {}", text(&reply).unwrap_or_default());
-        // The user may be limited to the application's keys on purpose.
+        // A denial for `PROBE_KEY` is not conclusive: the user may be limited to the application's keys on purpose.
         match may_write_some_key(node, &user)? {
             Some(true) => {}
             Some(false) => warnings.push(format!(
@@ -52,7 +52,8 @@ fn denials(node: &mut Server) -> Result<Vec<String>> {
     Ok(warnings)
 }
 
-/// The users of the connections whose last command was `LOCK.NODE`. `LOCK.QINFO` has just ended with that command.
+/// Finds the coordinators' ACL users in `CLIENT LIST`, by the connections whose last command was `LOCK.NODE`. The
+/// doctor has just sent `LOCK.QINFO`, for which a coordinator sends `LOCK.NODE` to each node as its last command.
 fn users(node: &mut Server) -> Result<BTreeSet<String>> {
     let clients = node.call(("CLIENT", "LIST"))?;
     let clients = String::from_utf8_lossy(bytes(&clients).unwrap_or_default()).into_owned();
@@ -66,7 +67,7 @@ fn users(node: &mut Server) -> Result<BTreeSet<String>> {
 
 /// Whether `user` has a key pattern that allows both reading and writing. `None` if we may not see its rules.
 fn may_write_some_key(node: &mut Server, user: &str) -> Result<Option<bool>> {
-    // Ask first, since a denied command would be recorded in the ACL log.
+    // Check with `ACL DRYRUN` that we may send `ACL LIST`, since a denied command would be recorded in the ACL log.
     let own = node.node.user().to_owned();
     if node.call(("ACL", "DRYRUN", own, "ACL", "LIST"))? != Value::Okay {
         return Ok(None);

@@ -91,7 +91,8 @@ pub(super) fn check(server: &mut Server, info: &Info, occasion: Occasion) -> Res
     Ok(risks)
 }
 
-/// Whether clients can run `SPOP`, under any name. `None` if that name is gone, and the configuration is unknown.
+/// Whether clients can run `SPOP`, under its own name or a new one. Returns `None` if the server does not know the name
+/// `SPOP`, and its configuration does not reveal whether the command was renamed or disabled.
 fn may_pop(server: &mut Server, info: &Info) -> Result<Option<bool>> {
     let has_name = dry_run(server, &["SPOP _"])?.unknown.is_empty();
     if has_name || was_called(&Info(server.call(("INFO", "commandstats"))?), "SPOP") {
@@ -120,8 +121,8 @@ fn check_rights(server: &mut Server, info: &Info, occasion: Occasion) -> Result<
     let common = dry_run(server, &[GENERATED, ORDINARY, &selects])?;
     let rare = dry_run(server, &[RARE])?.denied;
     let has_transactions = TRANSACTIONS.iter().any(|name| was_called(&usage, name));
-    // The statistics do not show whether a command ran inside a transaction. A flush nearly always runs alone, so a
-    // routine check only warns of it, below.
+    // The statistics do not show whether a command ran inside a transaction. `FLUSHALL` and `FLUSHDB` nearly always run
+    // outside one, so a routine check reports them only in the warning at the end of this function.
     let is_serious = |name: &str| occasion == Occasion::SetUp || !name.starts_with("FLUSH");
     let used = rare
         .iter()

@@ -3,7 +3,8 @@
 
 use crate::config::{Config, users};
 
-/// If the configuration's default user lacks `SET` on some or all keys, names the place of its line.
+/// If the configuration denies the default user `SET` on some or all keys, returns where that user is declared, such as
+/// "in FILE".
 pub(super) fn restriction(config: &Config) -> Option<String> {
     let (line, rules) = users::declaration(config, users::DEFAULT)?;
     let rules: Vec<String> = rules
