@@ -31,7 +31,7 @@ pub(crate) struct Lock {
     pub(crate) ttl: i64,
     /// Milliseconds since the lock was granted, if known. For a shared lock, this is the age of its newest share.
     pub(crate) age: Option<i64>,
-    /// The permits in use, if any holder has several.
+    /// The total number of permits in use. `None` unless some holder has more than one permit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) permits: Option<i64>,
 }
@@ -43,7 +43,7 @@ pub(crate) struct Holder {
     pub(crate) holds: i64,
     pub(crate) token: Option<i64>,
     pub(crate) ttl: i64,
-    /// `None` unless the holder has several.
+    /// The number of permits that this holder has, if it is more than one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) permits: Option<i64>,
 }
@@ -56,7 +56,7 @@ pub(crate) struct Waiter {
     pub(crate) client_id: Option<i64>,
     pub(crate) waited: i64,
     pub(crate) mode: String,
-    /// `None` unless the waiter wants several.
+    /// The number of permits that this waiter has requested, if it is more than one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) permits: Option<i64>,
 }

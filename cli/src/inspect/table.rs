@@ -52,7 +52,7 @@ pub(crate) fn line(lock: &Lock) -> [String; 7] {
     ]
 }
 
-/// Appends a number of holds or permits to `text`, unless it is one.
+/// Appends a count of holds or permits to `text`, as in `alice x2`. A count of 1 is omitted.
 fn times(text: &str, count: i64) -> String {
     match count {
         1 => text.to_owned(),
@@ -162,7 +162,7 @@ pub(crate) fn details(lock: &Lock) -> Vec<String> {
             ]
         });
         lines.push(String::new());
-        // A share is always one hold, so its permits can take that column.
+        // A holder of a shared lock always has exactly one hold, so the `HOLDS` column can show its permits instead.
         let counted = lock.permits.map_or("HOLDS", |_| "PERMITS");
         lines.extend(columns(["TOKEN", "TTL", counted, "HOLDER"], rows));
     }
