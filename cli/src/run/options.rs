@@ -14,7 +14,7 @@ use std::{env, fs};
 /// The default for `--ttl`. It equals the client library's default.
 const DEFAULT_TTL: Duration = Duration::from_secs(30);
 
-/// The most permits that the module grants at once.
+/// The highest `PERMITS` count that the module accepts in one request.
 const MAX_PERMITS: i64 = 1_000;
 
 #[derive(Args)]
@@ -118,7 +118,8 @@ impl Options {
         Ok(())
     }
 
-    /// Returns `--permits` if it is more than one. One permit needs no `PERMITS`, so it works with every module.
+    /// Returns `--permits` if it is more than one. A request for one permit omits the `PERMITS` option, so that it also
+    /// works with older modules.
     pub(super) fn several_permits(&self) -> Option<u32> {
         self.permits.filter(|permits| *permits > 1)
     }
@@ -160,8 +161,8 @@ impl Options {
     }
 
     pub(super) fn lock(&self, waited: Duration) -> Lock {
-        // A coordinator that returns from a network cut can grant a wait after this process has exited. The short first
-        // lease limits for how long that blocks the lock.
+        // A coordinator that recovers from a network partition can grant our waiting request after this process has
+        // exited. Nobody would release that grant, so ask for a short first lease to limit how long it blocks the lock.
         let mut lock = Lock::new(&self.key)
             .failover_timeout(self.failover_timeout)
             .short_first_lease();
