@@ -6,13 +6,14 @@
 use std::io::{self, ErrorKind};
 use std::os::unix::net::UnixListener;
 
-/// This hook's turn, which lasts until it is dropped.
+/// This hook's exclusive right to start an election on this host. Dropping the value releases it.
 pub(super) struct Turn {
     _name: Option<UnixListener>,
 }
 
 impl Turn {
-    /// Returns `None` while another hook has the turn. If the host does not let us find out, takes the turn anyway.
+    /// Returns `None` while another hook has the turn. If binding the socket fails for any other reason, takes the turn
+    /// anyway.
     pub(super) fn take() -> Option<Self> {
         match bind() {
             Err(error) if error.kind() == ErrorKind::AddrInUse => None,
@@ -23,7 +24,8 @@ impl Turn {
     }
 }
 
-/// An abstract socket needs no folder that all hooks can write to, and its name is freed even if the hook is killed.
+/// Binds the socket that serves as a host-wide mutex. Unlike a lock file, an abstract socket needs no directory that
+/// all hooks can write to. The kernel frees its name even if the hook is killed.
 #[cfg(target_os = "linux")]
 fn bind() -> io::Result<UnixListener> {
     use std::os::linux::net::SocketAddrExt;

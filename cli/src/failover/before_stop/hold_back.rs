@@ -1,7 +1,7 @@
-//! Tells the stopping server whether to hold itself back after its restart, so that Sentinel does not promote it before
-//! it has synced.
+//! Tells the stopping server whether to hold itself back after its restart (`LOCK.QUIET HOLDBACK`). A held-back replica
+//! reports `replica-priority 0`, so that Sentinel does not promote it before it has synced.
 //!
-//! The server is told after every poll rather than at the end, because the hook can time out or be killed at any moment.
+//! The command is sent after every poll rather than at the end, since the hook can time out or be killed at any time.
 
 use super::observer::id;
 use crate::connect::Node;
@@ -14,9 +14,9 @@ pub(super) struct HoldBack {
     server: Server,
     run_id: String,
     is_supported: bool,
-    /// What the server last confirmed.
+    /// Whether the last `HOLDBACK` command that the server accepted was `ON`.
     is_on: bool,
-    /// The primary that was last told `is_on`, and that value.
+    /// The address of the primary that `tell` last notified, and the value of `is_on` that it sent.
     told: Option<(String, bool)>,
     has_warned: bool,
 }
@@ -33,9 +33,10 @@ impl HoldBack {
         }
     }
 
-    /// Returns whether the server has changed its note, which takes a write to its disk.
+    /// Sends `HOLDBACK ON` or `OFF` to the stopping server. Returns whether the state changed. A change can be slow,
+    /// because the server writes it to disk.
     pub(super) fn set(&mut self, is_wanted: bool) -> bool {
-        // `ON` is repeated, since it expires on a server that goes on running.
+        // Send `ON` even if it is already set, because it expires after a minute if the server keeps running.
         if !is_wanted && !self.is_on {
             return false;
         }
@@ -50,7 +51,8 @@ impl HoldBack {
         {
             Ok(_) => mem::replace(&mut self.is_on, is_wanted) != is_wanted,
             Err(failure) if is_wanted => {
-                // A server that is loading, or has no link yet, may accept the next attempt.
+                // Keep trying unless the status is `REFUSED`. A server that is loading, or has no replication link yet,
+                // may accept the next attempt.
                 self.is_supported = failure.status != status::REFUSED;
                 self.warn(failure);
                 false
@@ -64,8 +66,11 @@ impl HoldBack {
         }
     }
 
-    /// Tells `primary` what the server has confirmed, for the hooks of the other replicas. Returns whether that took a
-    /// request. A failure is not reported: the last replica then just stays eligible, as with an older primary.
+    /// Tells `primary` whether the stopping server will be held back, so that the other replicas' hooks can look that
+    /// up. Returns whether a request was sent.
+    ///
+    /// Errors are ignored. The last replica to stop then just stays eligible for promotion, as it does if the primary
+    /// has an older module.
     pub(super) fn tell(&mut self, primary: Node) -> bool {
         let news = Some((primary.to_string(), self.is_on));
         if self.told == news || self.told.is_none() && !self.is_on {

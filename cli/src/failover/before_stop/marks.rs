@@ -20,15 +20,17 @@ const POLLING: &str = "redis-lock-polls";
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(100);
 /// The default time limit of the hook of release 0.1.6.
 const OLD_HOOK_LIMIT_S: u64 = 60;
-/// How long that hook may take to discover its shard, and how long it waits for a silent server between two polls.
+/// How long the 0.1.6 hook may take to discover its shard. `OLD_POLL_S` is how long it waits for a server that does not
+/// reply, and so the longest gap between two of its polls.
 const OLD_DISCOVERY_S: u64 = 10;
 const OLD_POLL_S: u64 = 2;
-/// `CLIENT LIST` is slow on a server with many clients. So the next one waits this many times as long as the last took,
-/// up to `MAX_REST`.
+/// `CLIENT LIST` is slow on a server with many clients. So after each call, wait `REST_FACTOR` times its duration
+/// before the next one, but at most `MAX_REST`.
 const REST_FACTOR: u32 = 20;
 const MAX_REST: Duration = Duration::from_secs(1);
 
-/// The mark of this hook's server. A thread renews it until this is dropped, since a failover closes connections.
+/// The named connection that marks this hook's server as stopping. A thread keeps setting the name until this value is
+/// dropped, since a failover closes connections.
 pub(super) struct Own(Sender<&'static str>);
 
 impl Own {
@@ -62,7 +64,8 @@ impl Own {
     }
 }
 
-/// Names a connection that polls `server`, so that other hooks do not take it for that of the hook of release 0.1.6.
+/// Names the connection that polls `server`, so that other hooks do not mistake it for the unnamed polling connection
+/// of a 0.1.6 hook.
 pub(super) fn name_poll(server: &mut Server) {
     let _ = server.send(("HELLO", 2, "SETNAME", POLLING));
 }
@@ -131,8 +134,9 @@ fn find(clients: &str) -> Mark {
     }
 }
 
-/// The hook of release 0.1.6 names no connection. But it begins with a `CONFIG GET` on its own server, leaves that
-/// connection idle until it exits, and polls `INFO` on a second one. Exporters and operators leave either kind alone.
+/// Detects the hook of release 0.1.6, which does not name its connections. That hook sends `CONFIG GET` to its own
+/// server, leaves the connection idle until it exits, and polls `INFO` on a second one. Both connections must be
+/// present, because an exporter or an operator can have one that looks like either.
 fn has_old_hook(clients: &str) -> bool {
     let after = |command| {
         let all = clients.lines();
@@ -140,7 +144,8 @@ fn has_old_hook(clients: &str) -> bool {
             .filter_map(Unnamed::parse)
     };
     let polls: Vec<_> = after("info").filter(|one| one.idle <= OLD_POLL_S).collect();
-    // Both times are in whole seconds, so they can differ by one.
+    // `age` and `idle` are in whole seconds, so they can differ by one even if the connection has been idle from the
+    // start.
     let is_first = |one: &Unnamed| one.age <= OLD_HOOK_LIMIT_S && one.age.abs_diff(one.idle) <= 1;
     after("config|get").filter(is_first).any(|first| {
         let ages = first.age.saturating_sub(OLD_DISCOVERY_S)..=first.age;
@@ -193,7 +198,7 @@ mod tests {
     #[test]
     #[rustfmt::skip]
     fn an_old_hook_needs_both_of_its_connections() {
-        // The first occurrence of a field counts, so each row overrides what the old hook shows.
+        // `field` returns the first occurrence of a field, so each row overrides the old hook's values below.
         for (first, poll, mark) in [
             ("", "", Mark::OldHook),
             ("age=0 idle=0", "age=0", Mark::OldHook),

@@ -31,7 +31,8 @@ use std::{process, thread};
 
 const NEEDED: &str = "min-replicas-to-write";
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How long after its poll a replica may still leave. Any later, another replica's turn could begin before it has left.
+/// How long after a poll a replica may still leave. If catching up or the hold-back request has taken longer, the hook
+/// polls again, because another replica's turn could begin before this one has left.
 const TURN_MARGIN: Duration = Duration::from_millis(500);
 
 /// The number of steps in a failover that can each take a full timeout: the replicas catch up, one is promoted, it
@@ -57,7 +58,7 @@ struct Hook {
     has_failed_steps: bool,
     /// The pause of writes that this hook is renewing.
     pause: Option<Pause>,
-    /// When the latest unbroken pause began, and when it ends unless it is renewed.
+    /// The start of the latest continuous pause of writes, and the time at which it expires unless it is renewed.
     paused: Range<Instant>,
 }
 
@@ -113,7 +114,8 @@ fn prepare(target: &Target, options: &Options) -> Result<()> {
         announce(format!("nothing to do: {node} has {NEEDED} 0"));
         return Ok(());
     };
-    // A dry run sets no mark. It closes the connection, which other hooks would take for the hook of release 0.1.6.
+    // A dry run does not mark the server as stopping, so the unused closure drops `server` and closes its connection.
+    // If that connection stayed open, other hooks would mistake it for that of a 0.1.6 hook.
     let mark = (!options.dry_run).then(move || marks::Own::set(server));
 
     let blocked = (mode == Mode::Cluster).then(|| votes::blocked_for(&node));
@@ -170,7 +172,8 @@ impl Hook {
         Err(Failure::failed(obstacle))
     }
 
-    /// `connected` is the number of replicas that this server had at the hook's `start`.
+    /// Polls the shard and carries out each `next_step`, until the server may stop or the hook gives up. `connected` is
+    /// the number of replicas that this server had at the hook's `start`.
     fn follow_rules(&mut self, start: Instant, connected: usize) -> Result<()> {
         let mut progress = Progress {
             most_replicas: connected,
@@ -206,7 +209,7 @@ impl Hook {
                 was_pausing: self.pause.is_some(),
             };
             if self.pause.is_none() && now >= self.paused.end {
-                // A replica that left during the poll has paused writes already.
+                // Backdate the pause, because a replica that left during the poll has already paused writes.
                 let earlier = now.checked_sub((now - poll_start).min(REPLY_TIMEOUT));
                 self.paused.start = earlier
                     .filter(|_| shard.must_pause(&progress))
@@ -262,7 +265,8 @@ impl Hook {
                 Step::HandOver => {
                     let is_cluster = matches!(shard.layout, Layout::Cluster);
                     let turn = is_cluster.then(Turn::take);
-                    // An election that may collide is better than none, so stop waiting before the time is up.
+                    // An election that may collide with another hook's is better than none, so stop waiting for the
+                    // turn shortly before `latest_start`.
                     let must_wait =
                         matches!(turn, Some(None)) && progress.time_to_begin > TIME_FOR_CHECKS;
                     if let Some(checked) = checked.take_if(|_| !must_wait) {
@@ -274,8 +278,8 @@ impl Hook {
         }
     }
 
-    /// Begins or keeps the pause of writes if `is_wanted`, and otherwise lets it expire. Fails if the primary refuses
-    /// the pause. The server then stops at once, as it would without the hook.
+    /// Starts or keeps renewing the pause of writes if `is_wanted`, and otherwise lets it expire. Fails if the primary
+    /// refuses `CLIENT PAUSE`. The server then stops at once, as it would without the hook.
     fn keep_paused(&mut self, shard: &Report, is_wanted: bool) -> Result<()> {
         let earlier = self.pause.take();
         if earlier.is_some() {
@@ -288,15 +292,15 @@ impl Hook {
         let begin = || Pause::begin(primary, self.paused.start, shard.max_pause());
         match earlier.map_or_else(begin, Ok) {
             Ok(pause) => self.pause = Some(pause),
-            // The primary may just have stopped, which the next poll shows.
+            // The primary may have just stopped. If so, the next poll will show that.
             Err(failure) if failure.status == status::UNREACHABLE => {}
             Err(failure) => return Err(failure),
         }
         Ok(())
     }
 
-    /// If the whole shard is stopping, pauses writes, so that this replica can leave with all of them. Returns whether
-    /// the replica has caught up under a pause.
+    /// If the whole shard is stopping, pauses writes and waits until this replica has received all of them. Returns
+    /// whether the replica has caught up during a pause.
     fn catch_up_if_needed(&mut self, shard: &Report) -> bool {
         let is_linked = matches!(shard.role, Role::Replica { state, .. } if state.is_linked);
         if !is_linked || !shard.is_stopping_whole() {

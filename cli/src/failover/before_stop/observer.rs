@@ -19,7 +19,7 @@ const VALIDITY: &str = "cluster-replica-validity-factor";
 const ON_TERM: &str = "shutdown-on-sigterm";
 pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What one server replied to a poll.
+/// One server's replies to a poll.
 struct Poll {
     info: Info,
     mark: Mark,
@@ -35,10 +35,10 @@ pub(super) struct Observer {
     known: usize,
     supervisor: Supervisor,
     servers: Poller<Poll>,
-    /// See [`Report::has_volatile_server`]. It stays true after that server has left.
+    /// See [`Report::has_volatile_server`]. Stays true after the server without persistence has stopped.
     has_volatile_server: bool,
     is_volatile: bool,
-    /// See [`Report::promotes_stale_replicas`]. It stays true after the server that showed it has left.
+    /// See [`Report::promotes_stale_replicas`]. Stays true after the server whose reply set it has stopped.
     promotes_stale_replicas: bool,
     /// The `run_id` of each replica whose hook has told the primary that it will be held back.
     departures: BTreeSet<String>,
@@ -46,7 +46,8 @@ pub(super) struct Observer {
     infos: BTreeMap<String, Info>,
     /// The mark of each `run_id` in `infos`.
     marks: BTreeMap<String, Mark>,
-    /// The state of each `run_id` that has replied as a replica: its latest, or its last with a mark.
+    /// The remembered state of each server that has replied as a replica, by `run_id`. Each poll updates the state,
+    /// until it has a mark other than `Staying`.
     seen: BTreeMap<String, Replica>,
     views: BTreeMap<String, View>,
 }
@@ -225,7 +226,8 @@ impl Observer {
         self.infos.get(&self.own.at(address).to_string())
     }
 
-    /// Returns the stopping server if it is a primary. Otherwise prefers the primary whose history it shares.
+    /// Returns the stopping server if it is a primary. Otherwise returns another primary, preferably one with the same
+    /// replication id as the stopping server.
     fn primary(&self) -> Option<(&String, &Info)> {
         let own = self.infos.get_key_value(&self.own.to_string());
         let own_history = own.map(|(_, info)| history(info));
@@ -347,7 +349,8 @@ fn discover(target: &Target) -> Result<Group> {
     complete.map_or_else(find, Ok)
 }
 
-/// Whether `server` would restart empty, and could then be the primary. False if it hides its settings.
+/// Whether `server` has no persistence and may be the primary after its restart, with an empty dataset. False if
+/// `CONFIG GET` is refused.
 fn is_volatile(server: &mut Server, info: &Info) -> Result<bool> {
     if info.field("aof_enabled") == "1" || info.is_barred() {
         return Ok(false);
@@ -358,7 +361,8 @@ fn is_volatile(server: &mut Server, info: &Info) -> Result<bool> {
     Ok(has_no_save_points && !on_term.split(' ').any(|word| word == "save"))
 }
 
-/// Asks a primary which replicas have left it to be held back. A refusal counts as none.
+/// Asks a primary for the `run_id` of each departing replica that will be held back after its restart. An error reply
+/// counts as an empty list.
 fn departures(server: &mut Server, info: &Info) -> Result<Vec<String>> {
     if !info.is_primary() || !info.can_be_held_back() {
         return Ok(Vec::new());
@@ -367,8 +371,8 @@ fn departures(server: &mut Server, info: &Info) -> Result<Vec<String>> {
     Ok(items(&reply).iter().filter_map(text).collect())
 }
 
-/// Whether this cluster node stands for election only if its link to the primary was up recently, and so not after a
-/// restart. False if it hides its settings.
+/// Whether this cluster node stands for election only if its link to the primary was up recently, which rules out a
+/// node that has just restarted. False if `CONFIG GET` is refused.
 fn checks_validity(server: &mut Server) -> Result<bool> {
     let settings = server.send(("CONFIG", "GET", VALIDITY))?;
     Ok(text_field(&settings, VALIDITY).is_some_and(|factor| factor != "0"))

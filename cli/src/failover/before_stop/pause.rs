@@ -14,14 +14,17 @@ use std::time::{Duration, Instant};
 
 /// How long a pause outlasts its last renewal.
 pub(super) const LENGTH: Duration = Duration::from_secs(1);
-/// Longer than the observer's `REPLY_TIMEOUT`, which the other hooks need to notice a replica that saves as it stops.
+/// The length of the final pause, which a hook sets as it exits. It exceeds the observer's `REPLY_TIMEOUT`, because the
+/// other hooks need that long to notice that a replica has stopped replying while it saves at shutdown.
 const LAST_LENGTH: Duration = Duration::from_millis(2_500);
-/// Short, since a pause also blocks Sentinel's connection, and Sentinel replaces a primary that stays silent.
+/// The limit for one continuous pause. It is short because a pause also blocks Sentinel's connection, and Sentinel
+/// replaces a primary that does not reply.
 const MAX_TOTAL: Duration = Duration::from_secs(4);
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(100);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A pause that is renewed until this is dropped. A thread does that, since a poll can block for seconds.
+/// A `CLIENT PAUSE` that is renewed until this value is dropped. A separate thread renews it, since a poll can block
+/// the main thread for seconds.
 pub(super) struct Pause {
     primary: Server,
     since: Instant,
@@ -29,8 +32,8 @@ pub(super) struct Pause {
 }
 
 impl Pause {
-    /// Continues a pause that may have begun at `since`. Exits the process once that has lasted for `limit`, so that the
-    /// server stops before writes resume.
+    /// Pauses writes on `node`. The pause counts as running from `since`, because it may continue an earlier one. Exits
+    /// the process once the pause has lasted for `limit`, so that the server stops before writes resume.
     pub(super) fn begin(node: Node, since: Instant, limit: Duration) -> Result<Self> {
         let mut primary = Server::new(node.clone());
         extend(&mut primary, since, LENGTH)?;
@@ -65,7 +68,8 @@ impl Pause {
         })
     }
 
-    /// Makes the pause outlast this hook, until its server has stopped and the other hooks have noticed that.
+    /// Extends the pause one last time, so that it lasts until this hook's server has stopped and the other hooks have
+    /// noticed.
     pub(super) fn leave(mut self) {
         let _ = extend(&mut self.primary, self.since, LAST_LENGTH);
     }

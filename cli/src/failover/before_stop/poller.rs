@@ -65,7 +65,7 @@ impl<T: Send + 'static> Poller<T> {
         true
     }
 
-    /// Returns the server that `receive` calls `name`.
+    /// Returns the node for `name`, a key of the map that `receive` returns.
     pub(super) fn node(&self, name: &str) -> Option<Node> {
         self.workers.get(name).map(|worker| worker.node.clone())
     }

@@ -35,11 +35,11 @@ pub(super) struct Report {
     pub(super) replicas: Vec<Replica>,
     /// How many other replicas are held back, or are away and will be held back when they return.
     pub(super) held_back: usize,
-    /// The replicas that replied only to earlier polls, with any mark that they showed.
+    /// The replicas that replied to an earlier poll but not to this one. Each keeps any stop mark that it showed then.
     pub(super) silent: Vec<Replica>,
     /// Whether the primary, or a replica that can be promoted, has no persistence.
     pub(super) has_volatile_server: bool,
-    /// Whether the server that is stopping is such a server.
+    /// Whether the stopping server itself counts towards `has_volatile_server`.
     pub(super) is_volatile: bool,
     /// Whether a restarted replica could be promoted before it has synced. Sentinel does that. A cluster does so only
     /// with `cluster-replica-validity-factor 0`.
@@ -115,7 +115,7 @@ pub(super) struct Progress {
     pub(super) since_last_hook: Duration,
     /// The highest number of replicas that this hook has seen running at once.
     pub(super) most_replicas: usize,
-    /// Whether this hook paused writes after the previous poll.
+    /// Whether this hook was keeping writes paused after the previous poll.
     pub(super) was_pausing: bool,
 }
 
@@ -169,11 +169,11 @@ impl Obstacle {
             Self::LongQuiet | Self::FrozenReplica | Self::NoSentinel | Self::Isolated => {
                 Duration::from_secs(8)
             }
-            // Enough for a replica to restart, though not for its host to reboot. This and the next are also the limits of
-            // [`Report::max_pause`].
+            // Long enough for a replica to restart, though not for its host to reboot. [`Report::max_pause`] also uses
+            // this value and that of `WholeShardPrimary`.
             Self::WholeShard => Duration::from_secs(3),
-            // Longer, so that the primary stops first. A primary with the hook of release 0.1.6 does not stop, but
-            // refuses writes once its replicas have left.
+            // Replicas wait longer than the primary, so that the primary stops first. A primary with a 0.1.6 hook does
+            // not stop at that point, but it refuses writes once its replicas have left.
             Self::WholeShardPrimary => Duration::from_millis(3_500),
             _ => Duration::MAX,
         }
@@ -259,7 +259,8 @@ fn as_primary(report: &Report, primary: &Primary, progress: &Progress) -> Step {
     let round = Duration::from_secs(primary.connected as u64);
     let replica_may_leave = report.replicas.iter().any(|one| one.mark.has_hook())
         && (progress.stable_for < GATHERING + round || report.is_gathering(progress));
-    // If the whole shard is stopping, a replica always goes first. This hook could not pause writes during its checks.
+    // If the whole shard is stopping, always let a replica stop first, because this hook cannot pause writes while it
+    // runs the failover checks.
     let is_ready = |one: &Replica| one.mark == Mark::Stopping && !one.has_unfinished_file;
     let replica_will_leave = report.is_stopping_whole() && report.replicas.iter().any(is_ready);
     if matches!(report.layout, Layout::Plain) {
@@ -340,7 +341,8 @@ fn as_replica(report: &Report, own: Replica, rank: usize, progress: &Progress) -
         return Step::Stop;
     }
     let Some(primary) = &report.primary else {
-        // Follow the primary of a stopping shard at once, or Sentinel would promote this server just before it stops.
+        // If the primary has stopped during a pause of writes, stop at once too. Otherwise Sentinel would promote this
+        // server just before it stops.
         return if progress.was_pausing {
             Step::GiveUp(Obstacle::WholeShardPrimary)
         } else {

@@ -1,13 +1,13 @@
 //! The rules for a shard whose servers all stop at once.
 //!
-//! Sentinel promotes whichever replica is back first. So a stopping shard must accept no write that a server which has
-//! already left lacks, unless a server that stays has it.
+//! Sentinel promotes whichever replica restarts first, even if it has missed writes. So once a server has stopped, the
+//! shard may accept a write only if that write also reaches a server that keeps running.
 
 use super::{Layout, Obstacle, Progress, Replica, Report, Role};
 use std::time::Duration;
 
-/// How long a replica waits, after the latest hook of the shard has begun, before it leaves. Hosts that are told to
-/// reboot together do not begin at the same instant.
+/// How long a replica waits for more hooks to start before it leaves, counted from the start of the shard's latest
+/// hook. Hosts that are told to reboot together do not start their hooks at the same instant.
 pub(super) const GATHERING: Duration = Duration::from_secs(3);
 
 /// Whether a server is stopping, as far as the other servers' hooks can see.
@@ -49,10 +49,11 @@ impl Report {
         self.marks().filter(|mark| mark.has_hook()).count()
     }
 
-    /// Whether a replica has to wait before it leaves, because other hooks may still begin, or are not ready to extend
-    /// its pause of writes.
+    /// Whether a replica has to wait before it leaves. It waits while more hooks may still start, or while another hook
+    /// is not yet ready to extend this replica's pause of writes.
     pub(super) fn is_gathering(&self, progress: &Progress) -> bool {
-        // A primary with the hook of release 0.1.6 does not wait, and would promote a stopping replica meanwhile.
+        // Do not wait if the primary has a 0.1.6 hook. That hook does not wait for others, and would promote a stopping
+        // replica in the meantime.
         let has_old_hook = self.primary.as_ref().map(|one| one.mark) == Some(Mark::OldHook);
         let more_may_begin =
             progress.since_last_hook < GATHERING && self.marks().any(|mark| !mark.has_hook());
@@ -60,12 +61,12 @@ impl Report {
         (more_may_begin || is_early) && !has_old_hook && !progress.time_to_begin.is_zero()
     }
 
-    /// Whether the primary accepts writes that no staying server would preserve. A replica with priority 0 preserves
-    /// nothing, since it copies whichever other replica is promoted.
+    /// Whether the whole shard is stopping: the primary accepts writes, but no server that keeps running would preserve
+    /// them. A replica with priority 0 preserves nothing, since it resyncs from whichever other replica is promoted.
     ///
-    /// A shard with a server that has no persistence never counts as stopping, so its servers wait for each other and
-    /// take turns. If they all stopped, that server could return first, and the others would copy its empty dataset.
-    /// The servers of a cluster take turns too, if it promotes no stale replica.
+    /// Always false if a server that can be the primary has no persistence, so that the servers wait for each other and
+    /// take turns. If they all stopped, that server could restart first, and the others would copy its empty dataset.
+    /// Also false in a cluster that never promotes a stale replica, whose servers take turns too.
     pub(in super::super) fn is_stopping_whole(&self) -> bool {
         let preserves = |one: &Replica| one.is_candidate && self.stays(*one);
         let would_preserve = |one: &Replica| one.is_candidate && one.mark == Mark::Staying;
@@ -89,8 +90,8 @@ impl Report {
         };
         let present = self.all_replicas().filter(is_present).count()
             + self.count_silent(|one| one.mark == Mark::Staying);
-        // Sentinel and the cluster go on listing replicas that are gone for good. So ignore a replica that this hook
-        // has never seen, if the shard has a spare one without it.
+        // Sentinel and the cluster keep listing replicas that are gone for good. So do not expect a replica that this
+        // hook has never seen, if the shard has a spare replica even without it.
         let expected = progress.most_replicas.max(self.known.min(self.needed + 1));
         self.is_stopping_whole() && present < expected
     }
@@ -101,20 +102,22 @@ impl Report {
         let Role::Replica { state, .. } = self.role else {
             return false;
         };
-        // Writes stop when the last replica leaves, but resume if another one returns first. Hold the last one back only
-        // if all others are: one that has crashed is staler, and Sentinel would promote it instead.
+        // Writes stop when the last replica leaves, but resume without it if another replica restarts first. So hold
+        // the last replica back too, but only if all others are held back. A replica that has crashed is not held back,
+        // so Sentinel would promote it instead, although its data is older.
         let linked = self.linked_replicas();
         let are_others_safe = self.known > self.needed && linked + self.held_back + 1 >= self.known;
         let writes_go_on = self.primary.is_some()
             && (linked >= self.needed || are_others_safe)
             && !(is_pausing && state.is_linked);
-        // Stale data is better than the empty dataset of a restarted server without persistence.
+        // Do not hold back a server with persistence if another server has none. Stale data is better than the empty
+        // dataset with which that other server would restart.
         let may_have_only_copy = self.has_volatile_server && !self.is_volatile;
         matches!(self.layout, Layout::Sentinels(_)) && writes_go_on && !may_have_only_copy
     }
 
-    /// How long this server may keep writes paused, whatever it waits for. It then leaves, since resuming writes could
-    /// lose them.
+    /// How long this hook may keep writes paused, whichever obstacle it is waiting for. After that the hook exits and
+    /// its server stops, since writes that resumed could be lost.
     pub(in super::super) fn max_pause(&self) -> Duration {
         match self.role {
             Role::Replica { .. } => Obstacle::WholeShardPrimary.max_wait(),
@@ -122,19 +125,22 @@ impl Report {
         }
     }
 
-    /// Counts the replicas that are connected but do not reply, except those that were seen to fail `test`. A stalled
-    /// replica differs from one that saves as it stops only by the mark that the latter showed.
+    /// Counts the replicas that are connected to the primary but do not reply, except those whose remembered state
+    /// fails `test`. A replica can be silent because it has stalled, or because it is saving at shutdown. The only
+    /// difference is that the latter showed a stop mark earlier.
     fn count_silent(&self, test: impl Fn(&Replica) -> bool) -> usize {
         let connected = self.primary.as_ref().map_or(0, |one| one.connected);
         let failed = self.silent.iter().filter(|one| !test(one)).count();
         connected.saturating_sub(self.all_replicas().count() + failed)
     }
 
-    /// Whether `replica` is not stopping, and is connected to the primary. A replica that awaits its resync counts,
-    /// because the hooks wait for that. It does not report a link yet, but is in the primary's count.
+    /// Whether `replica` is not stopping, and is connected to the primary. A replica that is waiting for its resync
+    /// counts as connected, because the hooks wait for the resync. Such a replica does not report its link as up yet,
+    /// but the primary already includes it in `connected`.
     fn stays(&self, replica: Replica) -> bool {
         let connected = self.primary.as_ref().map_or(0, |one| one.connected);
-        // The count does not say which of several such replicas is connected, but one of them is enough.
+        // `connected` does not say which of several unlinked replicas it includes. That does not matter among staying
+        // replicas with the same `is_candidate`, because one of them is enough.
         let differs = |one: &&Replica| {
             one.is_linked || one.mark != Mark::Staying || one.is_candidate != replica.is_candidate
         };
