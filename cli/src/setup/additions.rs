@@ -23,18 +23,18 @@ use std::path;
 
 const USUAL_MAX_TTL_MS: u64 = 60_000;
 
-/// The lowest `max-ttl` that the default leases of the packages and of `run` fit.
+/// The lowest `max-ttl` that still allows the default leases of the client packages and of `redis-lock run`.
 const SHORT_MAX_TTL_MS: u64 = 30_000;
 
 struct Additions<'a> {
     config: &'a Config,
     running: &'a Running,
     plan: &'a mut Plan,
-    /// The lines to append, each with its cost.
+    /// The lines to append, each with a sentence for the plan that explains its effect.
     lines: Vec<(String, String)>,
-    /// The `max-ttl` of the next start, or 0 for none.
+    /// The `max-ttl` that the server will have after its next start, or 0 for no limit.
     max_ttl_ms: u64,
-    /// The `min-replicas-max-lag` of the next start.
+    /// The `min-replicas-max-lag` that the server will have after its next start.
     lag_s: u64,
 }
 
@@ -110,8 +110,9 @@ impl Additions<'_> {
         Ok(())
     }
 
-    /// Whether the running server may have the module from a command line that we cannot see. A second `loadmodule`
-    /// would then keep it from starting. The other source is `MODULE LOAD`, and only the module can tell which.
+    /// Whether the running server may have loaded the module from a command line that we cannot see. A second
+    /// `loadmodule` would then keep it from starting. The module may also have come from `MODULE LOAD`, and only the
+    /// module itself can tell the two cases apart, through `LOCK.DOCTOR`.
     fn is_on_hidden_command_line(&mut self) -> bool {
         let running = self.running;
         if !running.info.has_module() || running.knows_command_line {
@@ -180,7 +181,7 @@ impl Additions<'_> {
         }
         self.max_ttl_ms = wanted;
         self.compare_with_peers(MAX_TTL, wanted);
-        // The comparison of the file with the running server does not read load arguments.
+        // Warn here, because `drift::check` does not compare the arguments of a `loadmodule` line.
         if let Some(now) = in_force.filter(|now| *now != wanted && config.last(MAX_TTL).is_none()) {
             self.plan.warn(format!(
                 "A restart would change {MAX_TTL} from {now} to the {wanted} of the loadmodule line. Unless you want \
@@ -224,7 +225,8 @@ impl Additions<'_> {
                 running.linked_replicas
             ));
         }
-        // With `min-replicas-to-write` in force, even the default lag is a limit that the operator relies on.
+        // If `min-replicas-to-write` is already in use, keep the current `min-replicas-max-lag`. The operator relies on
+        // that limit, even if it is the default.
         let lag = match running.settings.get(MAX_LAG) {
             lag if was_in_force => lag.unwrap_or("10".to_owned()),
             _ => self.of_peers(MAX_LAG).unwrap_or(2).to_string(),
@@ -241,8 +243,9 @@ impl Additions<'_> {
         super::replication::check_down_after(running, lag, self.plan);
     }
 
-    /// The last server of a shard has just handed over, without `CONFIG REWRITE`. Sentinel does not rewrite its file
-    /// either, so it would come back as a second primary.
+    /// Adds a `replicaof` line for a former primary, which is the last server of its shard to be set up. Its failover
+    /// ran without `CONFIG REWRITE`, and Sentinel does not rewrite its file either. Without the line, it would restart
+    /// as a second primary.
     fn role_of_former_primary(&mut self) {
         let Self {
             config, running, ..
@@ -259,13 +262,14 @@ impl Additions<'_> {
         }
     }
 
-    /// Adds a line for one of the settings in [`STOCK`], unless the operator has chosen a value. Returns the value of
-    /// the next start.
+    /// Adds a line for one of the settings in [`STOCK`], unless the configuration already has a value other than the
+    /// default. Returns the value that the server will have after its next start.
     fn setting(&mut self, name: &str, wanted: &str, cost: &str) -> String {
         let stock = STOCK.iter().find(|(known, _)| *known == name);
         let stock = stock.map_or("", |(_, value)| value);
         let saved = self.config.value_or(name, stock).to_lowercase();
-        // A value from `CONFIG SET` is the operator's too, and the restart would undo it.
+        // A value from `CONFIG SET` is also the operator's choice. Write it to the file, since the restart would undo
+        // it.
         let in_force = self
             .running
             .settings
@@ -297,7 +301,7 @@ impl Additions<'_> {
         value
     }
 
-    /// The values of a setting on the peers that are set up already.
+    /// Returns the address and the value of the setting `name` for each peer that is already set up.
     fn on_peers(&self, name: &str) -> Vec<(String, u64)> {
         let switch = if name == MAX_TTL {
             MAX_TTL
@@ -333,7 +337,8 @@ impl Additions<'_> {
         }
     }
 
-    /// Says how long a restart stops grants, and what shorter leases would gain. `None` if it does not stop them.
+    /// Describes for how long the server grants no locks after a restart, and how much a lower `max-ttl` would shorten
+    /// that time. Returns `None` if a restart causes no such pause.
     fn quiet_time(&self) -> Option<Vec<String>> {
         let Self {
             config, running, ..
@@ -423,7 +428,7 @@ impl Additions<'_> {
     }
 }
 
-/// Says what `min-replicas-to-write` does with the value `needed`.
+/// Describes the effect of setting `min-replicas-to-write` to `needed`.
 pub(super) fn refusal_of_writes(needed: &str) -> String {
     match needed {
         "1" => "A primary without a replica in sync refuses ALL writes, not only locks.".to_owned(),
@@ -433,8 +438,8 @@ pub(super) fn refusal_of_writes(needed: &str) -> String {
     }
 }
 
-/// Whether the module can rely on the append-only file to restore every lock after a crash. It reads these settings
-/// with `CONFIG`.
+/// Whether the module can rely on the append-only file to restore every lock after a crash. That also requires the
+/// `CONFIG` command, with which the module reads these settings.
 fn syncs_every_write(config: &Config) -> bool {
     config.has("appendonly", "yes")
         && config.has("appendfsync", "always")

@@ -1,5 +1,5 @@
-//! Compares a running server with its configuration. A restart applies every difference at once, such as an old role
-//! or another data file.
+//! Compares a running server with its configuration files. A restart applies every difference at once, so the server
+//! could come back in an old role, or load a different data file.
 
 use super::instance::Running;
 use super::plan::Plan;
@@ -32,7 +32,7 @@ pub(super) fn check(config: &Config, running: &mut Running, plan: &mut Plan) {
     check_users(config, running, plan);
 }
 
-/// Tells the operator to make the configuration say `line` for the setting `name`.
+/// Returns the instruction that tells the operator to put `line` into the configuration, for the setting `name`.
 pub(super) fn remedy(config: &Config, running: &Running, name: &str, line: &str) -> String {
     let step = match config.last(name) {
         Some(old) => format!("Replace the {name} line {} by {line}.", config.place(old)),
@@ -153,7 +153,7 @@ fn check_dir(config: &Config, running: &Running, plan: &mut Plan) {
     }
 }
 
-/// The loaded modules that no visible `loadmodule` line names.
+/// Returns the names of the loaded modules for which we can see no `loadmodule` line.
 pub(super) fn undeclared_modules<'r>(config: &Config, running: &'r Running) -> Vec<&'r str> {
     let declared = config
         .all("loadmodule")
@@ -219,7 +219,8 @@ fn check_users(config: &Config, running: &mut Running, plan: &mut Plan) {
             different.join(", ")
         ));
     }
-    // The server rephrases rules, so different words matter only if somebody has changed a user at run time.
+    // `ACL LIST` rephrases rules, so its text can differ from the file's even if the rights are equal. Warn only if
+    // somebody has run `ACL SETUSER`.
     if !doubtful.is_empty() && !running.info.field("cmdstat_acl|setuser").is_empty() {
         plan.warn(format!(
             "These users may have rights that are not saved: {}. {remedy}",

@@ -1,7 +1,8 @@
 //! Warns of settings that a restart would change, because somebody has edited the file or sent `CONFIG SET`.
 //!
-//! Neither the file's time nor the server's counters show that, since our own steps change both. So this compares
-//! values. [`super::differences`] has the differences that are refused.
+//! The check compares the configured values with the running ones. The file's modification time and the server's
+//! command counters cannot reveal such changes, since our own steps change both. [`super::differences`] checks the
+//! differences that block the plan.
 
 use super::differences::remedy;
 use super::instance::Running;
@@ -13,13 +14,13 @@ use crate::reply::{bytes, field};
 use crate::text::shown;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The settings that are not compared here. To except one only in some plans, call [`Plan::cover`].
+/// The settings that are never compared here. To skip a setting in one plan only, call [`Plan::cover`].
 const EXCEPTED: [&str; 13] = [
     // These have checks of their own.
     "dir",
     "replicaof",
     "requirepass",
-    // These lines are no settings.
+    // These directives are not settings.
     "include",
     "loadmodule",
     "rename-command",
@@ -33,8 +34,9 @@ const EXCEPTED: [&str; 13] = [
     "lua-replicate-commands",
 ];
 
-/// The settings that are compared even without a line, because a return to the default can cause an outage. No command
-/// shows a default, so these are the ones that all supported servers share.
+/// The settings that are compared even if the configuration has no line for them, because reverting to the default can
+/// cause an outage. No command reports a setting's default, so this list has only defaults that all supported servers
+/// share.
 const DEFAULTS: [(&str, &str); 23] = [
     ("appendfsync", "everysec"),
     ("bind", "* -::*"),
@@ -64,7 +66,7 @@ const DEFAULTS: [(&str, &str); 23] = [
     ("tls-port", "0"),
 ];
 
-/// A service manager's command line often overrides these, as Debian's does.
+/// Settings that a service manager often overrides on the server's command line, as Debian's unit does.
 const OF_THE_SERVICE: [&str; 4] = ["daemonize", "logfile", "pidfile", "supervised"];
 
 const BUFFER_LIMITS: &str = "client-output-buffer-limit";
@@ -84,7 +86,7 @@ pub(super) fn check(config: &Config, running: &mut Running, plan: &mut Plan) {
     if running.settings.failure().is_some() {
         return;
     }
-    // Ask by name, since a pattern does not match hidden settings.
+    // Request each setting by name, since a `CONFIG GET` pattern does not match hidden settings.
     let names: Vec<&str> = lines.keys().map(String::as_str).collect();
     let reply = match running.server.call(("CONFIG", "GET", names)) {
         Ok(reply) => reply,
@@ -99,11 +101,13 @@ pub(super) fn check(config: &Config, running: &mut Running, plan: &mut Plan) {
         }
         let warning = match field(&reply, name).and_then(bytes) {
             Some(value) => change(config, running, name, lines, value),
-            // A module's settings are unknown until it is loaded.
+            // The server does not know a module's settings until that module is loaded.
             None if name.contains('.') => None,
-            // An unknown option of the command line can belong to a wrapper.
+            // Report an unknown name only if it is in a file. On the command line, it can be an option of a wrapper
+            // program.
             None => lines.iter().find(|line| line.line.is_some()).map(|line| {
-                // A mistyped line, such as `requirepass=secret`, has a password in the place of its name.
+                // Print the first word only if it looks like a setting's name. In a mistyped line such as
+                // `requirepass=secret`, that word contains a password.
                 let is_name = !line.values.is_empty()
                     && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');
                 let what = if is_name {
@@ -159,7 +163,7 @@ fn change(
         let (_, default) = DEFAULTS.iter().find(|(known, _)| *known == name)?;
         saved.push((*default).to_owned());
     }
-    // A cluster node reduces `databases` by itself.
+    // In cluster mode, the server itself lowers `databases`.
     let is_adjusted = name == "databases" && running.is_in_cluster();
     let is_ours = lines
         .last()
@@ -195,8 +199,9 @@ fn change(
     ))
 }
 
-/// Whether `setup` has appended this line, and the server has not been restarted since. A server that has the module
-/// and has been sent `CONFIG SET` may instead have been set back by hand.
+/// Whether `setup` has appended `line`, and the server still has the default value because it has not been restarted
+/// since. False if the server has the module and has received a `CONFIG SET`, because the operator may then have
+/// restored the default by hand.
 fn awaits_restart(config: &Config, running: &Running, line: &Directive, present: &str) -> bool {
     let before = line
         .line
@@ -213,7 +218,8 @@ fn is_secret(name: &str) -> bool {
     marks.iter().any(|mark| name.contains(mark))
 }
 
-/// Of two lines with a setting's two names, the later one wins. So both must count as one setting.
+/// Maps a setting's old name to its current one. If the configuration uses both names, the later line wins, so they
+/// must be compared as one setting.
 fn newer_name(name: &str) -> String {
     match name {
         "lua-time-limit" => "busy-reply-threshold".to_owned(),
@@ -228,7 +234,8 @@ fn agree(name: &str, saved: &[String], present: &str) -> bool {
     let number = |words: &[String]| words.first()?.parse::<u64>().ok();
     match name {
         _ if is_secret(name) && !["yes", "no"].contains(&present) => last == present,
-        // The lines add up. An empty one clears the earlier ones, and so can an `include` between them.
+        // `save` lines accumulate. An empty value clears the earlier lines, and an `include` between two lines can do
+        // so too. So accept any suffix of the lines after the last empty one.
         "save" => {
             let kept = saved.rsplit(String::is_empty).next().unwrap_or_default();
             let mut tails = (0..kept.len().max(1)).filter_map(|start| kept.get(start..));
@@ -248,14 +255,14 @@ fn agree(name: &str, saved: &[String], present: &str) -> bool {
         "shutdown-on-sigint" | "shutdown-on-sigterm" => {
             BTreeSet::from_iter(next) == BTreeSet::from_iter(now)
         }
-        // The server lowers this to fit its limit of open files.
+        // The server lowers `maxclients` to fit its limit on open files.
         "maxclients" => number(&now) <= number(&next),
         "oom-score-adj" if next == ["relative"] => now == ["yes"],
         _ => next == now,
     }
 }
 
-/// Splits a value into lower-case words, with each number in one spelling and each size in bytes.
+/// Splits a value into lower-case words. Normalises the spelling of numbers, and converts sizes to bytes.
 fn words(value: &str) -> Vec<String> {
     let plain = |word: &str| {
         let digits = word.trim_end_matches(char::is_alphabetic);
@@ -281,7 +288,8 @@ fn words(value: &str) -> Vec<String> {
         .collect()
 }
 
-/// The classes of keyspace events. The server abbreviates them to `A`, and some versions then omit the newer classes.
+/// Parses `notify-keyspace-events` into a set of flags. The server abbreviates the event classes to `A`, and some
+/// versions then omit the newer classes. So `A` is expanded, and the newer classes are ignored.
 fn events(flags: &str) -> BTreeSet<char> {
     let flags = flags.replace('A', "g$lshzxetd");
     flags

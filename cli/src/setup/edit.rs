@@ -77,7 +77,8 @@ impl Edit {
                 "it has changed since it was read, so run the command again",
             ));
         }
-        // The backup goes beside the real file, whose folder may be all that keeps it private.
+        // Put the backup beside the real file rather than a symlink to it. That directory's permissions may be all that
+        // keeps the content private.
         let real = fs::canonicalize(&self.path)?;
         let time = humantime::format_rfc3339_micros(SystemTime::now())
             .to_string()
@@ -147,7 +148,7 @@ pub(super) fn apply(edits: &[Edit], confirm: impl FnOnce() -> Result<()>) -> Res
             is_restored = false;
         }
     }
-    // A write in place can fail halfway, so compare before the backups go.
+    // An in-place write can fail halfway, so compare each file with its original content before deleting the backups.
     let is_intact =
         |edit: &Edit| edit.expected.is_none() || fs::read(&edit.path).ok() == edit.expected;
     is_restored &= edits.iter().take(backups.len()).all(is_intact);
@@ -212,7 +213,8 @@ fn write_new(
 fn copy_access(original: &Path, copy: &File) -> io::Result<()> {
     let metadata = fs::metadata(original)?;
     fchown(copy, Some(metadata.uid()), Some(metadata.gid()))?;
-    // The folder's default ACL may have given the new file rights that the original lacks. Usually there is none.
+    // Remove any ACL that the new file has inherited from its directory, since it may grant rights that the original
+    // lacks. The error is ignored, because there usually is no such ACL.
     let _ = fremovexattr(copy, "system.posix_acl_access");
     let (mut names, mut value) = (
         vec![0_u8; MAX_ATTRIBUTE_BYTES],
@@ -236,7 +238,7 @@ fn copy_access(original: &Path, copy: &File) -> io::Result<()> {
     copy.set_permissions(metadata.permissions())
 }
 
-/// Creates the file's folder, which everybody may enter whatever the umask is.
+/// Creates the parent directory of `path` if it is missing, with mode 755 regardless of the umask.
 fn create_folder_of(path: &Path) -> io::Result<()> {
     match path.parent() {
         Some(folder) if !folder.exists() => {
@@ -247,7 +249,8 @@ fn create_folder_of(path: &Path) -> io::Result<()> {
     }
 }
 
-/// The name starts with a dot, so that an `include` with a wildcard does not load the file.
+/// Returns the path of a hidden file beside `path`. Its name starts with a dot, so that an `include` with a wildcard
+/// does not load it.
 fn hidden_beside(path: &Path, suffix: &str) -> PathBuf {
     let mut name = OsString::from(".");
     name.push(path.file_name().unwrap_or_default());

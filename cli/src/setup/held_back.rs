@@ -1,12 +1,15 @@
-//! Finds a `replica-priority 0` that the module set while it held a replica back, and that a rewrite has saved.
+//! Detects a temporary `replica-priority 0` that `CONFIG REWRITE` has saved to the configuration file. The module sets
+//! that priority while it holds a stale replica back from promotion.
 //!
-//! The module corrects the file at once. If the server is killed before that, the module does so at the next start,
-//! from a note in `dir`. Without the module, the 0 would stay.
+//! The module normally corrects the file at once. If the server is killed first, the module corrects it at the next
+//! start, using the real priority that it recorded in a file in `dir`. If the module is removed before that start, the
+//! 0 would stay for good.
 
 use crate::config::{Config, Directive, Origin};
 use std::fs;
 
-/// Returns the operator's priority, if `line` has the module's 0 in its place.
+/// Returns the priority that the operator had configured, if `line` is a `replica-priority 0` that came from the
+/// module.
 pub(super) fn real_priority(config: &Config, line: &Directive) -> Option<u32> {
     let is_zero = line.values.first().is_some_and(|word| word.bytes == b"0");
     if line.name != "replica-priority" || line.origin != Origin::MainFile || !is_zero {

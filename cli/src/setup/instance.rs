@@ -16,7 +16,7 @@ use std::path::{self, Path, PathBuf};
 pub(super) const TOO_OLD: &str =
     "The module needs Redis 7.0.6 or Valkey 8.1, or newer. Upgrade the server first.";
 
-/// Where the packages of Debian, Red Hat and Homebrew, and the images, keep the file.
+/// The paths of the configuration file in the Debian, Red Hat and Homebrew packages, and in the container images.
 const USUAL_FILES: [&str; 8] = [
     "/etc/redis/redis.conf",
     "/etc/redis.conf",
@@ -30,7 +30,7 @@ const USUAL_FILES: [&str; 8] = [
 
 pub(super) struct Instance {
     pub(super) config: Config,
-    /// The failure to connect, if the server is stopped.
+    /// The running server, or the connection error if the server is stopped.
     pub(super) running: Result<Running>,
 }
 
@@ -44,12 +44,12 @@ pub(super) struct Running {
     /// `None` if we may not inspect the process.
     pub(super) process: Option<Process>,
     pub(super) unit: Option<Unit>,
-    /// Whether the configuration includes the whole command line.
+    /// Whether we could read the server's whole command line, so that `Config` includes all its options.
     pub(super) knows_command_line: bool,
     /// The server's primary, its replicas, or both.
     pub(super) peers: Vec<Peer>,
     pub(super) supervisor: Supervisor,
-    /// The number of the primary's replicas, without those that are gone.
+    /// The number of the primary's replicas. Outside a cluster, it excludes those that are down and disconnected.
     pub(super) replicas: usize,
     /// The number of replicas that are connected to the primary directly.
     pub(super) linked_replicas: usize,
@@ -189,7 +189,7 @@ impl Running {
         self.replicas > 0
     }
 
-    /// The peers that could be read.
+    /// The peers that could be queried, each with its `INFO` and settings.
     pub(super) fn known_peers(&self) -> impl Iterator<Item = (&Peer, &Info, &Settings)> {
         self.peers.iter().filter_map(|peer| {
             let (info, settings) = peer.state.as_ref().ok()?;
@@ -197,8 +197,8 @@ impl Running {
         })
     }
 
-    /// Whether the server lacks the module while its primary has it, as the last server of a shard does once it has
-    /// handed over.
+    /// Whether this server lacks the module while its primary has it. That is the state of a former primary during the
+    /// set-up: it has handed over to a replica, and is the last server of its shard to get the module.
     pub(super) fn has_handed_over(&self) -> bool {
         let mut peers = self.known_peers();
         !self.info.has_module() && peers.any(|(peer, info, _)| peer.is_primary && info.has_module())
@@ -218,7 +218,8 @@ impl Running {
 }
 
 fn default_file(options: &Options) -> Result<PathBuf> {
-    // A folder that we may not enter counts as a match, so that the error says why it cannot be read.
+    // A path in a directory that we may not enter counts as existing, so that the later error says why the file cannot
+    // be read.
     let exists = |path: &&str| Path::new(path).try_exists().unwrap_or(true);
     let usual: Vec<&str> = USUAL_FILES.into_iter().filter(exists).collect();
     match usual.as_slice() {
@@ -258,7 +259,8 @@ fn file_of(node: &Node, info: &Info) -> Result<PathBuf> {
     }
 }
 
-/// Reads the configuration with the command line of the next start. Also returns whether that is known in full.
+/// Reads the configuration, including the command line of the server's next start. Also returns whether that command
+/// line is known in full.
 fn read_config(
     path: &Path,
     settings: &Settings,

@@ -1,14 +1,14 @@
-//! Names the settings that `remove` leaves, and says what each still does.
+//! Lists the settings that `remove` leaves in the configuration, and explains the effect that each still has.
 
 use super::additions::refusal_of_writes;
 use super::plan::Plan;
 use crate::config::Config;
 
-/// Says what a setting does with the given value.
+/// Describes the effect of a setting, given its value.
 type Effect = fn(&str) -> String;
 
-/// The server's own settings that our pages and `setup` advise, with their defaults. The operator may have had them
-/// before, or rely on them now, so they stay.
+/// The server settings that the manual and `setup` recommend, each with its default and its effect. `remove` leaves
+/// them alone, because the operator may have set them before installing the module, or may rely on them now.
 const ADVISED: [(&str, &str, Effect); 6] = [
     ("min-replicas-to-write", "0", refusal_of_writes),
     ("min-replicas-max-lag", "10", |seconds| match seconds {

@@ -87,14 +87,15 @@ pub(super) fn connect(options: &Options, config: &Config) -> Result<Outcome> {
     }
 }
 
-/// Whether nothing listens at the address, as opposed to a server that is frozen or rejects the TLS handshake.
+/// Whether nothing listens at the target's address. False for a server that is frozen or rejects the TLS handshake.
 fn is_closed(target: &Target) -> bool {
     target.seeds.iter().all(|node| {
         let error = match node.address() {
             Some(address) => TcpStream::connect((address.host.as_str(), address.port)).err(),
             None => UnixStream::connect(node.0.addr().to_string()).err(),
         };
-        // A `bind` line can name an address that this host lacks, such as `-::1`.
+        // A refused connection is not the only error that counts, because a `bind` line can name an address that this
+        // host lacks, such as `-::1`.
         error.is_some_and(|error| {
             !matches!(
                 error.kind(),
@@ -104,7 +105,7 @@ fn is_closed(target: &Target) -> bool {
     })
 }
 
-/// Whether something on this host listens at an address that `other` has and `own` lacks.
+/// Whether a process on this host listens at an address that is configured in `other` but not in `own`.
 pub(super) fn has_listener(other: &Config, own: &Config) -> bool {
     let own = urls(own);
     let mut urls = urls(other).into_iter().filter(|url| !own.contains(url));
@@ -117,8 +118,8 @@ pub(super) fn has_listener(other: &Config, own: &Config) -> bool {
     })
 }
 
-/// The URLs at which the server listens. The other servers of its shard are reached by the protocol of the first URL
-/// that works, so TLS comes first if they announce their TLS ports.
+/// Returns the URLs at which the server listens. The first URL that works also decides whether we use TLS for the other
+/// servers of the shard. So the TLS URLs come first if those servers announce their TLS ports.
 fn urls(config: &Config) -> Vec<String> {
     let at_port = |scheme: &str, hosts: Vec<String>, port: String| -> Vec<String> {
         let hosts = hosts.into_iter().filter(|_| port != "0");
@@ -159,7 +160,7 @@ fn bound_hosts(config: &Config) -> Vec<String> {
             host => host,
         });
     let mut hosts: Vec<&str> = hosts.filter(|host| is_own_name(host)).collect();
-    // Protected mode admits only clients on loopback.
+    // Try loopback addresses first, since protected mode admits only clients on loopback.
     hosts.sort_by_key(|host| {
         !host
             .parse()
@@ -175,7 +176,8 @@ fn bound_hosts(config: &Config) -> Vec<String> {
     hosts.into_iter().map(in_url).collect()
 }
 
-/// The names of this host in the server's certificate, which often covers no address.
+/// Returns the DNS names in the server's certificate that resolve to this host. TLS verification may need a name,
+/// because a certificate often covers no IP address.
 fn certified_names(config: &Config) -> Vec<String> {
     let names = || -> Option<Vec<String>> {
         let bytes = CertificateDer::from_pem_file(config.path_of("tls-cert-file")?).ok()?;

@@ -1,8 +1,8 @@
 //! `redis-lock setup` and `redis-lock remove`: add the module to the configuration of a server on this host, and take
 //! it out again.
 //!
-//! Both build a [`Plan`](plan::Plan), print it, and change files only with `--yes`. They never restart the server, send
-//! it no command that changes anything, and leave its persistence and eviction alone.
+//! Both build a [`Plan`](plan::Plan), print it, and change files only with `--yes`. Neither restarts the server, sends
+//! it a command that changes anything, or touches its persistence and eviction settings.
 
 mod additions;
 mod differences;
@@ -74,7 +74,8 @@ fn max_ttl(text: &str) -> std::result::Result<Duration, String> {
     Ok(time)
 }
 
-/// A server does not start if `loadmodule` names another file, and `remove` recognises the line by this name.
+/// Parses `--module`. The file name must contain `libredis_lock`, because `remove` recognises the `loadmodule` line by
+/// that name, and a server does not start if that line names a file that is not a module.
 fn module(text: &str) -> std::result::Result<PathBuf, &'static str> {
     let path = PathBuf::from(text);
     let name = path.file_name().unwrap_or_default().to_string_lossy();

@@ -1,4 +1,5 @@
-//! Puts the restarts of a shard's servers in order, so that the set-up ends with the roles that it found.
+//! Tells the operator in which order to restart a shard's servers. A plain primary restarts in place if it can, and a
+//! cluster node takes its role back afterwards, so that the set-up leaves their roles unchanged.
 
 use super::instance::Running;
 use super::plan::Plan;
@@ -9,14 +10,16 @@ use crate::deployment::discovery::Supervisor;
 const HAND_OVER: &str = "Set up and restart each replica, run redis-lock failover --no-rewrite --accept-quiet-time, \
                          and then set up this server.";
 
-/// Nothing else saves the roles of plain servers after `--no-rewrite`.
+/// The manual steps that save the new roles after `failover --no-rewrite`. Without Sentinel or a cluster, nothing else
+/// saves them.
 const SAVE_ROLES: &str = "point your clients at the new primary and delete the replicaof line in its file. On the \
                           other replicas, change that line to its address. Otherwise a restart leaves no primary.";
 
-/// Whether this primary gets the module by a restart, without a failover. A Sentinel or a cluster would replace it
-/// meanwhile, and a primary that comes back without its data erases that of its replicas.
+/// Whether this primary can load the module by simply restarting, without a failover. It cannot if Sentinel or a
+/// cluster would replace it during the restart. Nor can it if it would come back without its data, because its replicas
+/// would then erase theirs.
 pub(super) fn restarts_in_place(config: &Config, running: &Running) -> bool {
-    // Sentinels may have gone unnoticed if the search for them failed.
+    // `Supervisor::Unknown` is not enough: if the search for Sentinels failed, there may be some.
     matches!(running.supervisor, Supervisor::Nobody) && keeps_data(config, running)
 }
 
@@ -70,7 +73,8 @@ fn restart_in_place(running: &Running, plan: &mut Plan) {
     }
     let waiting = running.peers.iter().filter(|peer| match &peer.state {
         Ok((info, _)) => !info.has_module(),
-        // `replication::check` warns of this replica. It may have another login, and then can never be checked.
+        // Do not wait for a replica that could not be queried. It may need different credentials, and could then never
+        // be checked. `replication::check` warns about it.
         Err(_) => false,
     });
     let names: Vec<String> = waiting.map(|peer| peer.node.to_string()).collect();
@@ -82,7 +86,7 @@ fn restart_in_place(running: &Running, plan: &mut Plan) {
     }
 }
 
-/// Tells a former primary what is left of its failover.
+/// If this server has just handed over its primary role, adds the steps that remain after that failover to the plan.
 fn finish_hand_over(running: &Running, plan: &mut Plan) {
     if !running.has_handed_over() {
         return;
@@ -100,7 +104,8 @@ fn finish_hand_over(running: &Running, plan: &mut Plan) {
     }
 }
 
-/// A sentence to append for a cluster, whose primaries would otherwise gather on few hosts.
+/// In a cluster, returns a sentence that tells the operator to fail back to this node. Without that step, the cluster's
+/// primaries would end up on a few hosts. Returns an empty string outside a cluster.
 fn last_step(running: &Running) -> String {
     if running.is_in_cluster() {
         format!(
@@ -112,7 +117,7 @@ fn last_step(running: &Running) -> String {
     }
 }
 
-/// The command that makes this node of a cluster the primary again. Each of `options` ends with a space.
+/// Formats the command that makes this cluster node the primary again. `options` must be empty or end with a space.
 pub(super) fn hand_back(running: &Running, options: &str) -> String {
     let node = running.node();
     match node.url() {

@@ -4,10 +4,10 @@ use super::instance::Running;
 use super::settings::{KEEPALIVE, MAX_LAG, MAX_TTL, MIGRATION, MIN_REPLICAS};
 use crate::config::Directive;
 
-/// The comment above the appended lines.
+/// The comment that `setup` writes above the lines that it appends.
 pub(super) const HEADING: &str = "# Added by redis-lock setup";
 
-/// The settings that can get a line, with the server's defaults.
+/// The settings for which `setup` may append a line, each with the server's default value.
 pub(super) const STOCK: [(&str, &str); 5] = [
     (MAX_TTL, "0"),
     (MIN_REPLICAS, "0"),
@@ -18,7 +18,8 @@ pub(super) const STOCK: [(&str, &str); 5] = [
 
 pub(super) const MODULES: [&str; 2] = ["lock", "quorum"];
 
-/// Whether `line` is the `loadmodule` line of our module `name`. A renamed file is recognised only while it is loaded.
+/// Whether `line` is the `loadmodule` line of our module `name`. If the module's file has been renamed, the line is
+/// recognised only while the running server has that module loaded.
 pub(super) fn loads_module(line: &Directive, name: &str, running: Option<&Running>) -> bool {
     let file = line
         .values

@@ -1,4 +1,4 @@
-//! What `setup` or `remove` would change, and what stands in its way.
+//! The plan of `setup` or `remove`: the file edits to make, and the warnings and problems that the checks have found.
 
 use super::Request;
 use super::edit::{self, Edit};
@@ -13,18 +13,20 @@ pub(super) struct Plan {
     /// The description of the edits, line by line.
     lines: Vec<String>,
     pub(super) edits: Vec<Edit>,
-    /// Whether the edits put the server's present role into its file.
+    /// Whether the edits write the server's current replication role to its configuration file.
     pub(super) saves_role: bool,
-    /// The settings that the edits or a finding already deal with, and that need no second finding.
+    /// The settings that an edit or an earlier finding already deals with. `drift::check` does not warn about them
+    /// again.
     covered: Vec<String>,
     warnings: Vec<String>,
-    /// Faults that make the advised restart unsafe.
+    /// Problems that would make the recommended restart unsafe. They block the plan unless `--force` is given.
     refusals: Vec<String>,
-    /// Steps that must come before the edits. Nothing is wrong yet, so these stop only `--yes`.
+    /// Steps that the operator must take before the edits. They are not errors, so they make the command fail only with
+    /// `--yes`.
     earlier_steps: Vec<String>,
-    /// What the operator has to do once the edits are made.
+    /// The operator's next step once the edits are made, such as a restart.
     pub(super) next_step: Option<String>,
-    /// A warning against the whole plan. It is printed last, after any invitation to go on.
+    /// A warning that advises against the whole plan. It is printed last, even after the hint to add `--yes`.
     pub(super) objection: Option<String>,
 }
 
@@ -78,7 +80,7 @@ impl Plan {
         self.refusals.iter().any(|refusal| refusal == text)
     }
 
-    /// Excepts a setting from the comparison of the file with the running server.
+    /// Excludes `setting` from `drift::check`, which compares the configuration with the running server.
     pub(super) fn cover(&mut self, setting: &str) {
         self.covered.push(setting.to_owned());
     }
@@ -91,8 +93,8 @@ impl Plan {
         self.earlier_steps.push(earlier_step.into());
     }
 
-    /// Prints the plan, and applies it if the request says so. `confirm` runs after the edits, and they are undone if
-    /// it fails.
+    /// Prints the plan, and applies it if `--yes` was given. `confirm` runs after the edits. If it fails, the edits are
+    /// undone.
     pub(super) fn carry_out(
         self,
         request: &Request,

@@ -97,7 +97,8 @@ pub(super) fn check_module(path: &Path, running: &Running, plan: &mut Plan) {
     }
 }
 
-/// systemd's `NoExecPaths` makes such mounts, and Debian's unit has that setting.
+/// Whether `path` is on a `noexec` mount. systemd's `NoExecPaths` creates such mounts, and Debian's unit uses that
+/// setting.
 #[cfg(target_os = "linux")]
 fn is_on_noexec_mount(path: &Path) -> bool {
     use rustix::fs::{StatVfsMountFlags, statvfs};

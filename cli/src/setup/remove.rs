@@ -1,4 +1,5 @@
-//! Finds the lines and ACL rules with which a server does not start once the modules are gone.
+//! Plans the removal of the configuration lines and ACL rules that would keep a server from starting without our
+//! modules.
 
 use super::differences::undeclared_modules;
 use super::edit::Edit;
@@ -19,7 +20,7 @@ use std::ops::Range;
 /// The changes to one file.
 #[derive(Default)]
 struct Changes {
-    /// The end of each range to replace, and its new text, by the range's start.
+    /// Maps the start of each byte range to replace to the range's end and its new text.
     ranges: BTreeMap<usize, (usize, Vec<u8>)>,
     descriptions: Vec<String>,
     has_module: bool,
@@ -138,7 +139,8 @@ fn advise(config: &Config, running: Option<&Running>, has_changes: bool, plan: &
         plan.warn("No file loads the module. If the server's command line does, delete it there, with any --lock. options.");
     }
     if has_changes && running.is_watched() {
-        // The failover of the last step rewrites every server's file.
+        // Check that the server would start after a `CONFIG REWRITE`, because the failover at the end of the removal
+        // rewrites every server's file.
         let is_ours = |line: &Directive| {
             MODULES
                 .iter()
@@ -208,8 +210,8 @@ fn changed_rules(line: &Directive) -> Vec<Rule> {
     changed
 }
 
-/// Returns what remains of a word, and the rules that were removed. A word of a selector can have its parentheses, and
-/// in quotes several rules.
+/// Removes the rules that name our commands from `word`. Returns the rest of the word, and the removed rules. A word in
+/// a selector can include the selector's parentheses and, if it is quoted, several rules.
 fn without_our_rules(word: &Word, is_in_selector: bool) -> (Vec<u8>, Vec<String>) {
     let mut inner = word.bytes.as_slice();
     let (mut open, mut close) = (&b""[..], &b""[..]);

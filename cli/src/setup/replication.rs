@@ -1,5 +1,5 @@
-//! Checks the set-up of a server that is or has a replica. The set-up or a later upgrade promotes a replica and
-//! demotes the primary, so each must be fit for the other's role.
+//! Checks the set-up of a server that is a replica or has replicas. The set-up or a later upgrade promotes a replica
+//! and demotes the primary, so each server must be able to take the other's role.
 
 use super::differences::undeclared_modules;
 use super::instance::{Peer, Running};
@@ -93,8 +93,9 @@ pub(super) fn check(config: &Config, running: &Running, plan: &mut Plan) {
     }
 }
 
-/// `CONFIG REWRITE` copies users and modules into the main file, and a server that finds one twice does not start.
-/// `is_leaving` selects the lines that the plan deletes.
+/// Checks that `user`, `loadmodule` and `replicaof` are set only in the main file. `CONFIG REWRITE` copies users and
+/// modules into that file, and a server that finds one of them declared twice does not start. `is_leaving` selects the
+/// lines that the plan deletes, which are not checked.
 pub(super) fn check_main_file(
     config: &Config,
     running: &Running,
@@ -128,9 +129,9 @@ pub(super) fn check_main_file(
     }
 }
 
-/// Checks that this replica, once promoted, would keep as much as its primary does.
+/// Checks that this replica's persistence is at least as durable as its primary's, since it may be promoted.
 fn check_persistence(running: &Running, plan: &mut Plan) {
-    // Sentinel never promotes a replica with the priority 0, and neither does `redis-lock failover` by itself.
+    // Sentinel never promotes a replica with priority 0, and `redis-lock failover` does so only with `--to`.
     let may_be_promoted = !running.info.is_barred();
     let primary = running
         .known_peers()
@@ -169,7 +170,8 @@ fn warn_of_erased_data(running: &Running, plan: &mut Plan) {
     }
 }
 
-/// Warns, before any replica is restarted, of what would make `redis-lock failover` refuse.
+/// Warns of conditions under which `redis-lock failover` would refuse to run, so that the operator learns of them
+/// before restarting any replica.
 fn check_failover(config: &Config, running: &Running, plan: &mut Plan) {
     let needed: &[&str] = match running.supervisor {
         Supervisor::Cluster(_) => &["CLUSTER"],
@@ -190,7 +192,8 @@ fn check_failover(config: &Config, running: &Running, plan: &mut Plan) {
     }
 }
 
-/// Checks that the primary could follow one of its replicas.
+/// Checks that the primary has the credentials and the TLS setting that it would need to replicate from one of its
+/// replicas.
 fn check_replication_login(config: &Config, running: &Running, plan: &mut Plan) {
     for (name, unset) in [
         ("masterauth", ""),
@@ -215,8 +218,8 @@ fn check_replication_login(config: &Config, running: &Running, plan: &mut Plan) 
     }
 }
 
-/// Warns if a Sentinel could replace an isolated primary that still grants locks. With a lag of 2 seconds or less,
-/// the doctor's own check covers that.
+/// Warns if a Sentinel could replace an isolated primary that still grants locks. If `lag_s` is 2 or less, the doctor's
+/// own check of `down-after-milliseconds` already covers that case.
 pub(super) fn check_down_after(running: &Running, lag_s: u64, plan: &mut Plan) {
     let needed_ms = doctor::needed_down_after_ms(lag_s);
     match &running.supervisor {
@@ -241,10 +244,11 @@ pub(super) fn check_down_after(running: &Running, lag_s: u64, plan: &mut Plan) {
     }
 }
 
-/// Repeats the doctor's problems that the set-up does not solve, such as those of Sentinels and clocks.
+/// Adds a warning for each problem that the doctor finds and the set-up does not solve, such as a problem with
+/// Sentinels or clocks.
 pub(super) fn name_remaining_problems(running: &Running, plan: &mut Plan) {
-    // The plan has its own findings on these, and the doctor sees their values from before the restart.
-    // A quiet time ends by itself.
+    // Skip these topics. The plan has its own findings for the settings, whereas the doctor sees their values from
+    // before the restart. A quiet time ends by itself.
     let covered = [
         Topic::Setting(MAX_TTL),
         Topic::Setting(MIN_REPLICAS),

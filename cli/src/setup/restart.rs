@@ -15,7 +15,8 @@ pub(super) const NEEDS_ROOT: &str =
 
 const ON_TERM: &str = "shutdown-on-sigterm";
 
-/// A snapshot that takes longer is named. This is half of the shortest usual limit for a stop.
+/// The plan warns if a snapshot has taken more seconds than this. It is half of the shortest common stop timeout, the
+/// 10 seconds of Docker and supervisord.
 const SLOW_SNAPSHOT_S: u64 = 5;
 
 pub(super) fn check(config: &Config, running: &mut Running, plan: &mut Plan) {
@@ -35,7 +36,7 @@ pub(super) fn check(config: &Config, running: &mut Running, plan: &mut Plan) {
     }
 }
 
-/// Checks what the files of a stopped server show.
+/// Runs the checks that are possible for a stopped server, using only its files.
 pub(super) fn check_stopped(config: &Config, plan: &mut Plan) {
     plan.skip(
         "whether the server starts as it was running",
@@ -92,7 +93,8 @@ pub(super) fn keeps_data(config: &Config, running: &Running) -> bool {
         && config.path_of("preload-file").is_none()
 }
 
-/// A service manager kills a server that takes too long to save, and restarts one that takes too long to load.
+/// Warns if snapshots are slow. A service manager kills a server that takes too long to save, and restarts one that
+/// takes too long to load.
 fn warn_of_slow_snapshot(config: &Config, running: &Running, plan: &mut Plan) {
     // A rewrite of the append-only file begins with a snapshot too.
     let fields = [
@@ -133,7 +135,7 @@ fn saved_value(config: &Config, name: &str) -> String {
     words.map(Word::text).collect::<Vec<_>>().join(" ")
 }
 
-/// The running server's value, or else the file's.
+/// Returns the running server's value of the setting `name`, or the configured value if the server does not report it.
 fn current_value(config: &Config, running: &Running, name: &str) -> String {
     let value = running.settings.get(name);
     value.unwrap_or_else(|| saved_value(config, name))
@@ -185,7 +187,7 @@ fn check_final_snapshot(config: &Config, running: &Running, plan: &mut Plan) {
         );
     }
     if points.is_none() && plan.next_step.is_some() {
-        // The file may have got its `save` line since the server was started.
+        // `CONFIG GET save` is unavailable, and the file's `save` line may have been added after the server started.
         plan.next_step = Some(
             "Stop the server with SHUTDOWN SAVE, and start it again. A plain restart saves the data only if the \
              server was started with the file's save lines, which cannot be checked."
@@ -205,7 +207,8 @@ fn has_flag(flags: &str, wanted: &str) -> bool {
         .any(|flag| flag.eq_ignore_ascii_case(wanted))
 }
 
-/// Never advises a snapshot without save points. It would be loaded again at every later start, with keys long deleted.
+/// Builds the message for a server that would not save at shutdown. It never recommends a one-off snapshot without save
+/// points, because every later start would load that snapshot again, with keys that were deleted long ago.
 fn unsaved_data(has_nosave: bool, has_config: bool) -> String {
     let (fault, setting, line) = if has_nosave {
         (

@@ -17,7 +17,7 @@ const PATTERNS: &str = "append* save shutdown-on-* dir dbfilename databases clus
 pub(super) struct Settings {
     /// The reply to `CONFIG GET`.
     config: Result<Value>,
-    /// The reply to `LOCK.DOCTOR SETTINGS`, which has a few settings even if `CONFIG` is hidden.
+    /// The reply to `LOCK.DOCTOR SETTINGS`, which reports a few settings even if `CONFIG` is disabled or renamed.
     module: Option<Value>,
 }
 
@@ -25,7 +25,7 @@ impl Settings {
     pub(super) fn read(server: &mut Server, info: &Info) -> Self {
         let patterns: Vec<&str> = PATTERNS.split(' ').collect();
         let config = server.call(("CONFIG", "GET", patterns)).map_err(|failure| {
-            // The server's own error repeats all the patterns.
+            // Replace the server's error message, which would repeat all the patterns.
             if failure.to_string().contains("unknown command") {
                 Failure::failed("CONFIG is disabled or renamed.")
             } else {

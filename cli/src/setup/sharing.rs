@@ -1,7 +1,7 @@
-//! Looks for other servers on this host that read the files which a plan changes, or that have the same data files.
+//! Looks for other servers on this host that read a file which the plan changes, or that use the same data files.
 //!
-//! No command shows that, and a server overwrites its command line. So this reads the configuration files in the
-//! places where other servers keep them.
+//! No command reveals such sharing, and a server overwrites its command line with its process title. So this module
+//! reads the configuration files in the places where other servers are likely to keep them.
 
 use super::instance::Running;
 use super::login::has_listener;
@@ -15,7 +15,8 @@ use std::path::{Path, PathBuf};
 
 const DATA: &str = "whether another server has the same data files";
 
-/// The settings that tell two servers apart, with their defaults. Files that agree in all of them are copies.
+/// The settings that make up a server's address, with their defaults. Two files that agree on all of them count as
+/// copies of one server's configuration.
 const ADDRESS: [(&str, &str); 4] = [
     ("port", "6379"),
     ("tls-port", "0"),
@@ -70,7 +71,7 @@ pub(super) fn check(config: &Config, running: Option<&Running>, plan: &mut Plan)
                  in the manual's operations.md.",
                 shown(&file)
             );
-            // Without a second process, the other file may be one that nobody uses.
+            // Only warn if no other server process has this `dir`, since the other configuration file may be unused.
             if neighbours.is_empty() {
                 plan.warn(text);
             } else {
@@ -97,8 +98,9 @@ fn shared_data(one: &Config, other: &Config) -> Option<PathBuf> {
     shared(Config::snapshot).or(shared(Config::manifest).filter(|_| have_files))
 }
 
-/// Reads the files beside `own`, those of the same name in the neighbouring folders, and those of running servers.
-/// Also returns whether a process is known to have been started with the file.
+/// Reads the configurations that may belong to other servers: the `.conf` files beside `own`, files of the same name in
+/// sibling directories, and the files of running servers. Pairs each with whether a running process is known to have
+/// been started with it.
 fn other_configs(own: &Config, process: Option<&Process>, plan: &mut Plan) -> Vec<(Config, bool)> {
     let mut found: Vec<Config> = Vec::new();
     let mut paths = Vec::new();
@@ -107,7 +109,7 @@ fn other_configs(own: &Config, process: Option<&Process>, plan: &mut Plan) -> Ve
             Unit::of(&other, None).map_or_else(|| other.arguments(), |unit| unit.arguments());
         let mut files = arguments.iter().skip(1).map(Path::new);
         let file = files.find(|word| word.extension().is_some_and(|kind| kind == "conf"));
-        // In another container, the same path is another file.
+        // If the process runs in another container, the same path can name a different file there.
         match file.filter(|file| file.is_absolute() && is_same_file(&other.view(file), file)) {
             Some(file) if is_same_file(file, &own.path) && !plan.edits.is_empty() => plan.refuse(format!(
                 "Another server (process {}) is started with {}, and would get the change too. Give each server its \

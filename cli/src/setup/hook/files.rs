@@ -10,7 +10,7 @@ pub(super) const HEADING: &str =
 /// The option by which an `ExecStop` command is recognised as the hook.
 pub(super) const OPTION: &str = "--before-stop";
 
-/// The drop-in. It has the same settings as `packaging/before-stop.conf`.
+/// Returns the text of the drop-in, which has the same settings as `packaging/before-stop.conf`.
 pub(super) fn drop_in(
     program: &str,
     url: &str,
@@ -47,7 +47,8 @@ ExecStop=-{program} failover {OPTION} --url {url}
     text
 }
 
-/// The `ExecStop` commands that these unit files leave in effect, without any earlier hook.
+/// Returns the `ExecStop` commands that are in effect after systemd has read `files`, except for any stop hook that is
+/// already installed.
 pub(super) fn stop_commands<'t>(files: impl Iterator<Item = &'t str>) -> Vec<String> {
     let mut commands = Vec::new();
     for command in files.flat_map(|text| assignments(text, "ExecStop")) {

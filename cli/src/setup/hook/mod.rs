@@ -1,5 +1,5 @@
-//! Installs and removes the stop hook: a systemd drop-in that runs `redis-lock failover --before-stop`, and a file with
-//! its logins.
+//! Installs and removes the stop hook: a systemd drop-in that runs `redis-lock failover --before-stop`, and an
+//! environment file with the hook's credentials (the login file).
 
 mod files;
 
@@ -25,10 +25,10 @@ use std::{env, fs};
 const UNITS: &str = "/etc/systemd/system";
 const DROP_IN: &str = "redis-lock.conf";
 
-/// The folder of the login files and of the copies of TLS files.
+/// The directory that holds the login files and the copies of TLS files.
 const LOGINS: &str = "/etc/redis-lock";
 
-/// The variables for the CA, the certificate and the key.
+/// The environment variables that name the CA file, the client certificate and its key.
 const TLS_VARIABLES: [&str; 3] = [
     "REDIS_LOCK_CACERT",
     "REDIS_LOCK_CERT",
@@ -98,7 +98,8 @@ pub(super) fn install(
     })
 }
 
-/// The `ExecStop` commands that our drop-in at `path` has to clear, and to repeat after the hook.
+/// Returns the unit's own `ExecStop` commands. Our drop-in at `path` has to clear them, and to repeat them after the
+/// hook so that the hook runs first.
 fn own_commands(unit: &Unit, path: &Path, plan: &mut Plan) -> Vec<String> {
     let mut earlier = Vec::new();
     for (index, file) in unit.files().enumerate() {
@@ -119,7 +120,8 @@ fn own_commands(unit: &Unit, path: &Path, plan: &mut Plan) -> Vec<String> {
     files::stop_commands(earlier.iter().map(String::as_str))
 }
 
-/// Plans the file with the logins that this command has used itself, and returns its path.
+/// Adds the login file to the plan, and returns its path. The file gets the credentials with which this command has
+/// connected.
 fn add_login_file(config: &Config, running: &Running, unit: &Unit, plan: &mut Plan) -> String {
     let stem = format!("{LOGINS}/{}", unit.name.trim_end_matches(".service"));
     let mut variables: Vec<(&str, String)> = running.target.logins();
@@ -133,7 +135,8 @@ fn add_login_file(config: &Config, running: &Running, unit: &Unit, plan: &mut Pl
     let kinds = TLS_VARIABLES.into_iter().zip(["ca.crt", "crt", "key"]);
     for (((name, suffix), content), own) in kinds.zip(contents).zip(login::tls_files(config)) {
         let Some(content) = content else { continue };
-        // Prefer the server's own file, which its user can read, and which is renewed in place.
+        // Prefer the server's own TLS file to a copy. The server's user can read that file, and a certificate renewal
+        // updates it in place.
         let own = own.filter(|path| fs::read(path).is_ok_and(|bytes| bytes == *content));
         let path = own.unwrap_or_else(|| {
             let path = PathBuf::from(format!("{stem}.{suffix}"));
@@ -257,14 +260,16 @@ pub(super) fn uninstall(config: &Config, running: Option<&Running>, plan: &mut P
     true
 }
 
-/// The drop-in, and the files of ours that it leads to: its login file, and the copies of TLS files.
+/// Returns `drop_in` and those of our files that it refers to: its login file, and the copies of TLS files that the
+/// login file names.
 fn files_of(drop_in: &Path) -> BTreeSet<PathBuf> {
     let named = |file: &Path, setting: &str| -> Vec<PathBuf> {
         let values = assignments(&fs::read_to_string(file).unwrap_or_default(), setting);
         let paths = values
             .iter()
             .map(|value| value.trim_start_matches('-').trim_matches('"'));
-        // As a prefix of the text, this also matches /etc/redis-lock.env of the shipped example.
+        // Compare as strings rather than as paths, so that `LOGINS` also matches /etc/redis-lock.env, the login file of
+        // the shipped example.
         paths
             .filter(|path| path.starts_with(LOGINS))
             .map(PathBuf::from)
