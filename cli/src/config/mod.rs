@@ -1,5 +1,5 @@
-//! Reads the configuration of a server's next start as the server would: its file, the files that it includes, its
-//! command line, and its ACL file.
+//! Reads the configuration that a server would have after its next start, in the same way as the server: from its main
+//! file, the included files, its command line, and its ACL file.
 
 pub(crate) mod users;
 pub(crate) mod words;
@@ -13,7 +13,8 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 use words::Word;
 
-/// Ends a cycle of `include` lines. Far above any real configuration.
+/// The limit on `include` directives, which stops a cycle of includes. It is far above the needs of any real
+/// configuration.
 const MAX_INCLUDES: usize = 200;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -33,7 +34,7 @@ pub(crate) struct File {
 
 /// One line of a file, or one option of the command line.
 pub(crate) struct Directive {
-    /// The name in lower case. Of a setting with two names, this is the one that [`usual_name`] returns.
+    /// The name in lower case. If a setting has two names, this is the one that [`usual_name`] returns.
     pub(crate) name: String,
     pub(crate) values: Vec<Word>,
     pub(crate) origin: Origin,
@@ -45,7 +46,7 @@ pub(crate) struct Directive {
 pub(crate) struct Config {
     /// The file that the server is started with.
     pub(crate) path: PathBuf,
-    /// Each file that was read, once.
+    /// The files that were read. A file that is included several times is listed once.
     pub(crate) files: Vec<File>,
     /// The directives in the order in which the server applies them, with each `include` expanded in place.
     directives: Vec<Directive>,
@@ -54,7 +55,8 @@ pub(crate) struct Config {
     /// The files and lines that could not be read, each with the reason. No message quotes a line, since lines can
     /// have passwords.
     pub(crate) faults: Vec<String>,
-    /// The running server's directory, which stands for any relative `dir` if the folder of the start is unknown.
+    /// The running server's working directory. If the directory in which the server was started is unknown, this
+    /// replaces any relative `dir`.
     known_dir: Option<PathBuf>,
     includes: usize,
 }
@@ -91,8 +93,9 @@ impl Config {
         config
     }
 
-    /// Like [`Self::read`], if the folder of the start is unknown. Tries `dir`, the working directory of the running
-    /// server, and then the file's own folder.
+    /// Like [`Self::read`], for a server whose starting directory is unknown. First assumes `dir`, the working
+    /// directory of the running server. If that gives faults, or `dir` is `None`, assumes the directory that contains
+    /// `path`.
     pub(crate) fn read_guessing(path: &Path, dir: Option<&Path>, arguments: &[String]) -> Self {
         let from = |start| Self::read_from(path, start, dir, arguments);
         let from_dir = dir.map(from).filter(|config| config.faults.is_empty());
@@ -105,7 +108,8 @@ impl Config {
         let file = Some(info.field("config_file")).filter(|file| !file.is_empty())?;
         let dir = process.dir();
         let mut arguments = process.arguments();
-        // The server's title hides a `--dir` on its command line, which overrides the file's `dir`.
+        // Pass the actual working directory as `--dir`. The server's command line may have had that option, which
+        // overrides the file's `dir`, but the process title hides it.
         if let Some(dir) = dir.as_deref().and_then(Path::to_str) {
             arguments.extend(["--dir".to_owned(), dir.to_owned()]);
         }
@@ -121,7 +125,7 @@ impl Config {
         self.directives.iter().filter(move |line| line.name == name)
     }
 
-    /// The directive that decides a setting.
+    /// Returns the last directive for the setting `name`, which is the one that takes effect.
     pub(crate) fn last(&self, name: &str) -> Option<&Directive> {
         self.directives.iter().rfind(|line| line.name == name)
     }
@@ -148,7 +152,8 @@ impl Config {
         Some(self.dir.join(word.path()))
     }
 
-    /// The server that a start would replicate. `replicaof no one` has no port, and so gives `None`.
+    /// The primary that the server would replicate from after a start. `replicaof no one` has no port, and so gives
+    /// `None`.
     pub(crate) fn primary(&self) -> Option<Address> {
         let words: Vec<_> = self
             .last("replicaof")?
@@ -174,7 +179,8 @@ impl Config {
         folder.join(self.value_or("appendfilename", "appendonly.aof") + ".manifest")
     }
 
-    /// The file that a start with `appendonly yes` would load: the manifest, or else a single file of Redis 6.
+    /// The existing file that the server would load with `appendonly yes`: the manifest, or else a single append-only
+    /// file in the format of Redis 6.
     pub(crate) fn append_only_file(&self) -> Option<PathBuf> {
         let single = self
             .dir
@@ -345,8 +351,8 @@ fn is_comment(line: &[u8]) -> bool {
     line.trim_ascii_start().starts_with(b"#")
 }
 
-/// Whether a directive is changed or lost if the server concatenates two files, as it does with the matches of one
-/// wildcard.
+/// Whether a directive is changed or lost because `first` lacks a final newline. The server concatenates the files that
+/// match one `include` wildcard, which joins the last line of `first` to the first line of `second`.
 fn run_together(first: &Path, second: &Path) -> bool {
     let [first, second] = [first, second].map(|path| read_regular(path).unwrap_or_default());
     let last = lines(&first)
@@ -366,7 +372,7 @@ fn read_regular(path: &Path) -> io::Result<Vec<u8>> {
     fs::read(path)
 }
 
-/// Maps the two names of a setting to the one that all supported servers know.
+/// Lower-cases a setting's name. If the setting has two names, returns the one that all supported servers know.
 fn usual_name(name: &str) -> String {
     match name.to_lowercase().as_str() {
         "primaryauth" => "masterauth".to_owned(),

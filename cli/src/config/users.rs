@@ -1,4 +1,4 @@
-//! The ACL users that a configuration gives a server, in a form that can be compared with `ACL LIST`.
+//! Parses the ACL users of a server's configuration into a form that can be compared with `ACL LIST`.
 
 use super::words::Word;
 use super::{Config, Directive};
@@ -8,7 +8,7 @@ use std::fmt::Write;
 
 pub(crate) const DEFAULT: &str = "default";
 
-/// The part of a user that means the same however its rules are written.
+/// The properties of an ACL user that can be compared exactly, however its rules are written.
 #[derive(Default, PartialEq, Eq)]
 pub(crate) struct Login {
     pub(crate) is_on: bool,
@@ -25,7 +25,7 @@ pub(crate) struct User {
     /// The rules for commands and channels, and the selectors. Servers rephrase these, so different rules can give the
     /// same rights.
     pub(crate) rights: BTreeSet<String>,
-    /// The passwords that the rules have in clear text.
+    /// The passwords that appear in clear text in the rules.
     passwords: Vec<Vec<u8>>,
 }
 
@@ -97,7 +97,7 @@ pub(crate) fn with_selectors(rules: &[Word]) -> impl Iterator<Item = (&Word, boo
     })
 }
 
-/// The line that declares the user `name`, and its rules.
+/// Returns the `user` line that declares the user `name`, and the rules in that line.
 pub(crate) fn declaration<'c>(
     config: &'c Config,
     name: &str,
@@ -108,13 +108,14 @@ pub(crate) fn declaration<'c>(
     })
 }
 
-/// The users of the server's next start, by name.
+/// Returns the users that the server would have after its next start, by name.
 pub(crate) fn saved(config: &Config) -> BTreeMap<String, User> {
     let mut default = User::default();
     for rule in ["on", "nopass", "~*", "&*", "+@all"] {
         default.apply(rule.as_bytes());
     }
-    // Loading an ACL file resets the default user, even if the file does not declare it.
+    // Ignore `requirepass` if there is an ACL file. Loading that file resets the default user, even if the file does
+    // not declare it.
     if let Some(password) =
         required_password(config).filter(|_| config.path_of("aclfile").is_none())
     {

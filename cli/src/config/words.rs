@@ -25,7 +25,8 @@ impl Word {
     }
 }
 
-/// Splits a line of a configuration file. Returns `None` for unbalanced quotes, with which the server does not start.
+/// Splits a line of a configuration file into words. Returns `None` if its quotes are unbalanced, which would keep the
+/// server from starting.
 pub(crate) fn split(line: &[u8]) -> Option<Vec<Word>> {
     let mut words = Vec::new();
     let mut rest = line.trim_ascii_start();
