@@ -22,7 +22,8 @@ pub(crate) fn is_own_name(host: &str) -> bool {
     UdpSocket::bind((host, 0)).is_ok()
 }
 
-/// Whether two paths lead to one file or folder, also through links. Paths that lead nowhere must be equal.
+/// Whether two paths name the same file or directory, possibly through links. If either path cannot be looked up,
+/// compares the paths themselves.
 pub(crate) fn is_same_file(one: &Path, other: &Path) -> bool {
     identity(one)
         .zip(identity(other))

@@ -22,8 +22,9 @@ impl Unit {
         Some(Self { name, properties })
     }
 
-    /// The service that starts this server. A server that was started by hand belongs to some other service, such as
-    /// that of SSH, so the unit must name the server's process or its configuration `file`.
+    /// Returns the service that starts this server. A server that was started by hand belongs to an unrelated service,
+    /// such as that of SSH. So a unit counts only if its `MainPID` is `process`, or its `ExecStart` names the
+    /// configuration `file`.
     pub(crate) fn of(process: &Process, file: Option<&Path>) -> Option<Self> {
         let unit = Self::named(&process.service()?)?;
         let is_main = unit.property("MainPID") == process.id.to_string();
@@ -75,8 +76,8 @@ impl Unit {
     }
 }
 
-/// Returns the values that the text of a unit file assigns to `setting`, as they are written. An empty value clears
-/// the earlier ones, also those of other files.
+/// Returns the values that the unit file `text` assigns to `setting`, as they are written. Empty values are included.
+/// To systemd, an empty value clears the earlier ones, even those of other files.
 pub(crate) fn assignments(text: &str, setting: &str) -> Vec<String> {
     let lines = text
         .lines()
@@ -92,7 +93,7 @@ pub(crate) fn reload() -> Result<()> {
     run(Command::new("systemctl").arg("daemon-reload")).map(drop)
 }
 
-/// Runs a program of systemd, and returns its standard output.
+/// Runs a systemd tool such as `systemctl`, and returns its standard output.
 pub(crate) fn run(command: &mut Command) -> Result<String> {
     let program = command.get_program().display().to_string();
     let output = command.stdin(Stdio::null()).output();
