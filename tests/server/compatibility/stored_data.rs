@@ -44,9 +44,9 @@ fn check_holds(server: &Server, release: &Path) {
             ("with-id", _) => "REQID r:1",
             ("read", "bob") => "SHARED REQID x",
             ("several", "carol") => {
-                assert_eq!(grant.field("permits").as_int(), 4, "{hold}");
-                assert_eq!(info.field("permits").as_int(), 5, "{hold}");
-                let request = format!("LOCK.ACQUIRE {key} other 1000 LIMIT 6 PERMITS 2");
+                assert_eq!(grant.field("permits").as_int(), 3, "{hold}");
+                assert_eq!(info.field("permits").as_int(), 4, "{hold}");
+                let request = format!("LOCK.ACQUIRE {key} other 1000 LIMIT 5 PERMITS 2");
                 assert!(server.call(request).is_nil(), "{hold}");
                 continue;
             }
