@@ -272,6 +272,22 @@ def record_and_owners(product: str, _checkout: Checkout) -> None:
             stop(container)
 
 
+def folders_of_root(_checkout: Checkout) -> None:
+    """The record's folder keeps neither Redis' stock entry point nor chown from handing over."""
+    folder = folder_for_data(0)
+    for before, after in ((None, "1"), (b"1", "2")):
+        container = start_on(folder, "redis-lock", "--appenddirname", "aof")
+        assert connect().call(f"SET data {after} GET") == before
+        stop(container)
+
+    folder = folder_for_data(0, "lost+found")
+    assert podman("wait", start_on(folder, "redis-lock")) == "1"
+    os.chown(folder.removeprefix("--volume=").removesuffix(":/data"), 999, 999)
+    container = start_on(folder, "redis-lock")
+    assert connect().call("LOCK.ACQUIRE order alice 1000") > 0
+    stop(container)
+
+
 def new_folder_that_root_cannot_list(_checkout: Checkout) -> None:
     """Valkey's stock entry point would exit at the record's folder."""
     options = ["--cap-drop=all", "--cap-add=setuid,setgid"]
@@ -426,6 +442,7 @@ CASES = {
     "a hardened Redis without the append-only file": hardened_server,
     "Redis on folders of the host": partial(record_and_owners, "redis"),
     "Valkey on folders of the host": partial(record_and_owners, "valkey"),
+    "Redis on folders of root": folders_of_root,
     "a hardened Valkey on a new folder": new_folder_that_root_cannot_list,
     "two containers of Redis on one volume": partial(shared_volume, "redis"),
     "two containers of Valkey on one volume": partial(shared_volume, "valkey"),
