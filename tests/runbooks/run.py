@@ -88,6 +88,7 @@ def cases():
         (script_guards.emptied_shard_that_joined_another, redis),
         (script_guards.emptied_shard_that_joined_another, valkey),
         (script_guards.shard_with_a_stopped_replica, redis),
+        (script_guards.node_that_just_joined_and_replica_that_stays, redis),
         (script_guards.quorum_behind_mapped_ports, redis),
         (script_guards.wrong_servers_to_restart, redis),
         (script_guards.files_or_service_of_another_server, redis),

@@ -87,7 +87,6 @@ def wrong_nodes_of_a_cluster(options, flavour):
         before = layout()
         refused("a primary that you did not name", "remove-shard", first, empty, replica, foreign)
         refused("a primary that you did not name", "remove-shard", first, foreign)
-        refused(f"also name {replica}", "remove-shard", first, empty)
         refused("not in the cluster", "remove-shard", first, empty, replica, outsider)
         refused("not a primary", "reshard", primary, foreign, 1)
         refused("not in the cluster", "reshard", primary, outsider, 1)
@@ -140,6 +139,24 @@ def shard_with_a_stopped_replica(options, flavour):
             runbook.run(cluster, text, options.program)
             replica.stop()
         assert node_id(empty).encode() + b" 127" not in member.call("CLUSTER", "NODES")
+
+
+def node_that_just_joined_and_replica_that_stays(options, flavour):
+    """The source has not yet heard of a node that redis-cli has just added through another one."""
+    with deployed(Sharded, flavour, replicas=1) as cluster:
+        source, _, first, second = cluster.processes
+        target = cluster.start_node(needs_replicas=False)
+        target.call("LOCK.QUIET", "END")
+        text = f"redis-cli --cluster add-node {target} {first} && {runbook.SCRIPTS}/change-cluster"
+        runbook.run(cluster, f"{text} reshard {source} {target} 1", options.program)
+        assert re.search(rb"myself.* 2\n", target.call("CLUSTER", "NODES"))
+
+        empty, replica = cluster.start_node(), cluster.start_node()
+        text = runbook.command("cluster.md", "add-shard", [second, empty, replica])
+        runbook.run(cluster, text, options.program)
+        text = runbook.command("cluster.md", "remove-shard", [second, empty])
+        assert f"did not name {replica}" in runbook.run(cluster, text, options.program)
+        assert node_id(empty).encode() + b" 127" not in second.call("CLUSTER", "NODES")
 
 
 def quorum_behind_mapped_ports(options, flavour):
