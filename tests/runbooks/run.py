@@ -96,6 +96,7 @@ def cases():
         *((set_up_plans.changed_settings, server) for server in (oldest, redis, valkey)),
         (set_up_plans.promised_quiet_time, redis),
         (set_up_plans.words_of_released_modules, redis),
+        (set_up_plans.role_on_the_command_line_without_the_module, redis),
         *((set_up.unsafe_restarts, server) for server in (oldest, valkey)),
         *((set_up.doctor_finds_leftovers, server) for server in (oldest, redis, valkey)),
         *((set_up.doubtful_snapshots, server) for server in (oldest, valkey)),

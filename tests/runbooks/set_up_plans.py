@@ -153,3 +153,13 @@ def words_of_released_modules(options: argparse.Namespace, flavour: str) -> None
             output = configure(options, None, "doctor", "-p", server.port, status=1)
             assert "replicaof is set on the command line" in output, output
             assert "but a restart" not in output, output
+
+
+def role_on_the_command_line_without_the_module(options: argparse.Namespace, flavour: str) -> None:
+    """The doctor cannot see it, and says so in its warning about the file's role."""
+    with stock(flavour) as primary, stock(flavour) as server:
+        server.options = ["--replicaof", "127.0.0.1", primary.port]
+        restart(server)
+        server.wait_until_synced()
+        output = configure(options, None, "doctor", "-p", server.port, status=1)
+        assert re.search("but a restart .* Ignore this if .* --replicaof", output), output

@@ -1,6 +1,7 @@
 //! Warns if a restart would change the role of a server that neither Sentinel nor a cluster manages.
 
 use super::member::Member;
+use super::report::NextStart;
 use crate::config::Config;
 use crate::deployment::{is_same, wording};
 use crate::text::shown;
@@ -9,8 +10,17 @@ use crate::text::shown;
 /// checked, since no command shows that file.
 pub(super) fn compare_with_files(members: &mut [Member]) {
     for member in members {
-        let warning = difference(member);
+        let warning = difference(member).map(|text| text + caveat(member));
         member.report.warnings.extend(warning);
+    }
+}
+
+/// Only a module that can check the next start has read the server's command line.
+fn caveat(member: &Member) -> &'static str {
+    if member.report.next_start == Some(NextStart::Unknown) {
+        " Ignore this if the server's command line has --replicaof."
+    } else {
+        ""
     }
 }
 
