@@ -77,7 +77,7 @@ final class WithLockAdvisor extends DefaultPointcutAdvisor
                 Proxies.require(beans, name, type, methods);
             }
         }
-        beans.getBean(EarlyBeans.NAME, EarlyBeans.class).requireProxies(methods);
+        beans.getBean(EarlyBeans.NAME, EarlyBeans.class).requireProxies(beans, methods);
         if (isUsed) {
             OpenInView.warnIfPresent(beans);
         }

@@ -25,19 +25,25 @@ import org.springframework.context.annotation.EnableAspectJAutoProxy;
 import org.springframework.context.annotation.Lazy;
 import org.springframework.context.annotation.Scope;
 import org.springframework.context.annotation.ScopedProxyMode;
+import org.springframework.context.support.PropertySourcesPlaceholderConfigurer;
 import org.springframework.core.Ordered;
 import org.springframework.core.env.MapPropertySource;
 
+import reactor.core.publisher.Mono;
+
 import unscanned.HasConflictingAliases;
 
+import java.io.InputStream;
 import java.lang.annotation.Retention;
 import java.lang.annotation.RetentionPolicy;
+import java.lang.invoke.MethodHandles;
+import java.lang.invoke.MethodType;
 import java.util.Map;
 import java.util.Set;
 
 /**
- * Tests that an annotated bean gets a proxy that takes all its locks, or fails at start-up. Runs
- * with every tested version of Spring.
+ * Tests that an annotated bean gets a proxy that takes all its locks, or is reported at start-up.
+ * Runs with every tested version of Spring.
  */
 @Timeout(120)
 class WithLockProxyTest {
@@ -138,6 +144,98 @@ class WithLockProxyTest {
         }
     }
 
+    @AccountLock
+    public static class AnnotatesClassAndMethod extends Composed {}
+
+    public static class ForgetsAMethod extends AnnotatesClassAndMethod {
+        public Set<String> rest() {
+            return Set.of();
+        }
+    }
+
+    public interface ByName {
+        @WithLock("stock:#{#from}")
+        Set<String> work(String from, String to);
+    }
+
+    public interface ByPosition {
+        @FirstParameterLock
+        Set<String> work(String from, String to);
+    }
+
+    public interface ByProperty {
+        @WithLock("${prefix:stock}:#{#a0}")
+        Set<String> work(String from, String to);
+    }
+
+    public interface ByCall {
+        @WithLock("stock:#{#from.toString()}")
+        Set<String> work(String from, String to);
+    }
+
+    @Retention(RetentionPolicy.RUNTIME)
+    @WithLock("stock:#{#p0}")
+    @interface FirstParameterLock {}
+
+    public static class SpellsItThreeWays implements ByName, ByPosition, ByProperty {
+        @Override
+        public Set<String> work(String from, String to) {
+            return CurrentLock.tokens().keySet();
+        }
+    }
+
+    public static class MaySpellOneKey implements ByName, ByCall {
+        @Override
+        public Set<String> work(String from, String to) {
+            return CurrentLock.tokens().keySet();
+        }
+    }
+
+    public interface ByTarget {
+        @WithLock("stock:#{#to}")
+        Set<String> work(String from, String to);
+    }
+
+    public static class InheritsTwoParameters implements ByName, ByTarget {
+        @Override
+        public Set<String> work(String from, String to) {
+            return CurrentLock.tokens().keySet();
+        }
+    }
+
+    public static class SpellsItTwiceOnOneMethod implements ByName {
+        @Override
+        @FirstParameterLock
+        @WithLock(value = "stock:#{#from}", waitAtMost = "1s")
+        public Set<String> work(String from, String to) {
+            return CurrentLock.tokens().keySet();
+        }
+    }
+
+    public static class LocksTwoParameters {
+        @FirstParameterLock
+        @WithLock("stock:#{#to}")
+        public Set<String> work(String from, String to) {
+            return CurrentLock.tokens().keySet();
+        }
+    }
+
+    public static class HasOptionalConstructor extends Accounts {
+        final Object source;
+
+        HasOptionalConstructor() {
+            source = "none";
+        }
+
+        HasOptionalConstructor(Mono<String> source) {
+            this.source = source;
+        }
+
+        public static Accounts create() {
+            return new HasOptionalConstructor();
+        }
+    }
+
     public static class InheritsItsMethod extends Unlocked implements LockedService {}
 
     public static class RepeatsItsInterface extends Accounts {
@@ -197,9 +295,23 @@ class WithLockProxyTest {
     }
 
     @ParameterizedTest
-    @ValueSource(classes = {Accounts.class, Prototype.class, Factory.class})
+    @ValueSource(classes = {Accounts.class, Factory.class})
     void aBeanThatAPostProcessorInjectsIsRefused(Class<?> bean) {
         assertRefused(TOO_EARLY, bean, Injects.class);
+    }
+
+    @Test
+    void aPrototypeThatAPostProcessorInjectsLocksElsewhere() {
+        assertWarns(TOO_EARLY, Prototype.class, Injects.class);
+        assertEquals(Set.of("account"), work());
+    }
+
+    @Test
+    void anEarlyObjectMayHaveNoName() {
+        context.registerBean(
+                BeanFactoryPostProcessor.class, () -> beans -> beans.initializeBean("text", null));
+        start(Accounts.class);
+        assertEquals(Set.of("account"), work());
     }
 
     @Test
@@ -238,8 +350,16 @@ class WithLockProxyTest {
 
     @Test
     void aRegisteredSingletonIsRefused() {
-        context.getBeanFactory().registerSingleton("accounts", new Accounts());
+        context.getBeanFactory().registerSingleton("accounts", new Composed());
         assertRefused("use registerBean");
+    }
+
+    @Test
+    void aRegisteredSingletonMayBeAFake() {
+        LockedService fake = () -> Set.of("fake");
+        context.getBeanFactory().registerSingleton("accounts", fake);
+        assertWarns("use registerBean");
+        assertEquals(Set.of("fake"), work());
     }
 
     @Test
@@ -262,11 +382,74 @@ class WithLockProxyTest {
         assertRefused("an init or destroy method");
     }
 
+    @ParameterizedTest
+    @ValueSource(classes = {SpellsItThreeWays.class, SpellsItTwiceOnOneMethod.class})
+    void oneKeyMayHaveSeveralSpellings(Class<?> bean) {
+        try (Warnings warnings = new Warnings()) {
+            start(bean, PropertySourcesPlaceholderConfigurer.class);
+            assertEquals(0, warnings.count("replaces the lock"));
+        }
+        assertEquals(Set.of("stock:a"), context.getBean(ByName.class).work("a", "b"));
+    }
+
+    @Test
+    void interfacesWhoseKeysDifferOnlyInAnExpressionGetAWarning() {
+        assertWarns("replaces the lock of " + ByCall.class.getName(), MaySpellOneKey.class);
+        assertEquals(Set.of("stock:a"), context.getBean(ByName.class).work("a", "b"));
+    }
+
+    @ParameterizedTest
+    @ValueSource(classes = {LocksTwoParameters.class, InheritsTwoParameters.class})
+    void locksOfTwoParametersAreRefused(Class<?> bean) {
+        assertRefused("list all keys in one", bean);
+    }
+
+    @Test
+    void anAnnotationOnAClassNeedsOneOnEachMethod() {
+        context.register(ForgetsAMethod.class);
+        String message = assertThrows(RuntimeException.class, this::start).getMessage();
+        assertTrue(message.contains("it locks nothing on a class"), message);
+    }
+
+    @Test
+    void aConstructorMayNameAnAbsentClass() throws Throwable {
+        String name = HasOptionalConstructor.class.getName();
+        byte[] code;
+        try (InputStream file =
+                getClass().getResourceAsStream("/" + name.replace('.', '/') + ".class")) {
+            code = file.readAllBytes();
+        }
+        ClassLoader withoutReactor =
+                new ClassLoader(getClass().getClassLoader()) {
+                    @Override
+                    protected Class<?> loadClass(String wanted, boolean resolves)
+                            throws ClassNotFoundException {
+                        if (wanted.startsWith("reactor.")) {
+                            throw new ClassNotFoundException(wanted);
+                        }
+                        return wanted.equals(name)
+                                ? defineClass(name, code, 0, code.length)
+                                : super.loadClass(wanted, resolves);
+                    }
+                };
+        Class<?> type = withoutReactor.loadClass(name);
+        assertThrows(NoClassDefFoundError.class, type::getDeclaredConstructors);
+        Accounts bean =
+                (Accounts)
+                        MethodHandles.publicLookup()
+                                .findStatic(type, "create", MethodType.methodType(Accounts.class))
+                                .invokeWithArguments();
+        context.registerBean(Accounts.class, () -> bean);
+        start();
+        assertEquals(Set.of("account"), work());
+    }
+
     /** Without {@link EnableAspectJAutoProxy}, an aspect is an ordinary bean. */
     @ParameterizedTest
     @ValueSource(
             classes = {
                 Composed.class,
+                AnnotatesClassAndMethod.class,
                 InheritsItsMethod.class,
                 RepeatsItsInterface.class,
                 Prototype.class,
@@ -340,6 +523,13 @@ class WithLockProxyTest {
             context.register(bean);
         }
         context.refresh();
+    }
+
+    private void assertWarns(String fault, Class<?>... beans) {
+        try (Warnings warnings = new Warnings()) {
+            start(beans);
+            assertEquals(1, warnings.count(fault));
+        }
     }
 
     private void assertRefused(String fault, Class<?>... beans) {

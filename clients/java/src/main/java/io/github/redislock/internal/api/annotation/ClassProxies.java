@@ -70,13 +70,19 @@ public final class ClassProxies {
 
     /** A final method would run on the proxy itself, whose fields are empty. */
     private static boolean canSubclass(Class<?> type) {
-        return !type.isSealed()
-                && Arrays.stream(type.getDeclaredConstructors())
-                        .anyMatch(constructor -> !Modifier.isPrivate(constructor.getModifiers()))
-                && Arrays.stream(
-                                ReflectionUtils.getUniqueDeclaredMethods(
-                                        type, ReflectionUtils.USER_DECLARED_METHODS))
-                        .noneMatch(ClassProxies::isFinal);
+        try {
+            return !type.isSealed()
+                    && Arrays.stream(type.getDeclaredConstructors())
+                            .anyMatch(
+                                    constructor -> !Modifier.isPrivate(constructor.getModifiers()))
+                    && Arrays.stream(
+                                    ReflectionUtils.getUniqueDeclaredMethods(
+                                            type, ReflectionUtils.USER_DECLARED_METHODS))
+                            .noneMatch(ClassProxies::isFinal);
+        } catch (IllegalStateException | LinkageError missingClass) {
+            // A signature names an absent class, which an interface proxy does not need.
+            return false;
+        }
     }
 
     private static boolean isFinal(Method method) {

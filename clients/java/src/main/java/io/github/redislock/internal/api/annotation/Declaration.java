@@ -14,6 +14,10 @@ import java.lang.reflect.AnnotatedElement;
 import java.lang.reflect.Method;
 import java.util.Arrays;
 import java.util.List;
+import java.util.function.UnaryOperator;
+import java.util.regex.MatchResult;
+import java.util.regex.Pattern;
+import java.util.stream.Collectors;
 
 /**
  * One {@link WithLock} in the source, directly or through a composed annotation.
@@ -22,6 +26,9 @@ import java.util.List;
  * @param annotation null if it is nested in another annotation's attribute, as a repeated one is
  */
 record Declaration(Class<?> owner, WithLock annotation) {
+    private static final Pattern EXPRESSION = Pattern.compile("#\\{.*?}");
+    private static final Pattern PARAMETER = Pattern.compile("#p\\d+");
+
     /** Returns the declarations on a method or a class and on those above it, the nearest first. */
     static List<Declaration> on(AnnotatedElement element) {
         MergedAnnotations all =
@@ -48,15 +55,21 @@ record Declaration(Class<?> owner, WithLock annotation) {
      * Returns the annotation by which a method is locked, which is the nearest. As elsewhere in
      * Spring, a method's own annotation replaces that of the method that it overrides.
      *
+     * @param normalize gives equivalent keys the same spelling, as far as that can be known
      * @throws IllegalArgumentException if any other annotation would not get its lock
      */
-    static WithLock effective(String name, List<Declaration> all) {
+    static WithLock effective(String name, List<Declaration> all, UnaryOperator<String> normalize) {
+        UnaryOperator<String> outline = key -> outline(normalize.apply(key));
         Declaration nearest = all.get(0);
         for (Declaration other : all) {
-            if (nearest.covers(other)) {
+            if (nearest.covers(other, normalize)) {
                 continue;
             }
-            if (all.stream().noneMatch(each -> each.overrides(other))) {
+            // Two interfaces may reach one value by different expressions, such as #order.id and
+            // #order.getId(). Only a call could tell.
+            boolean mayBeCovered =
+                    !nearest.owner.equals(other.owner) && nearest.covers(other, outline);
+            if (!mayBeCovered && all.stream().noneMatch(each -> each.overrides(other))) {
                 throw new IllegalArgumentException(
                         "it has several or nested lock annotations, and only one can apply: list"
                                 + " all keys in one annotation, as in @WithLock({\"a\", \"b\"})");
@@ -72,12 +85,25 @@ record Declaration(Class<?> owner, WithLock annotation) {
         return !owner.equals(other.owner) && other.owner.isAssignableFrom(owner);
     }
 
+    /** Reduces each expression of a normalized key to the parameters that it uses. */
+    private static String outline(String key) {
+        return EXPRESSION
+                .matcher(key)
+                .replaceAll(
+                        expression ->
+                                PARAMETER
+                                        .matcher(expression.group())
+                                        .results()
+                                        .map(MatchResult::group)
+                                        .collect(Collectors.joining("", "#{", "}")));
+    }
+
     /** Returns whether holding this lock gives all the protection that the other one asks for. */
-    private boolean covers(Declaration other) {
+    private boolean covers(Declaration other, UnaryOperator<String> spelling) {
         WithLock wanted = other.annotation;
         if (annotation == null
                 || wanted == null
-                || !List.of(annotation.value()).containsAll(List.of(wanted.value()))) {
+                || !keys(spelling).containsAll(other.keys(spelling))) {
             return false;
         }
         boolean isExclusive = !annotation.shared() && annotation.limit() == 1;
@@ -85,6 +111,10 @@ record Declaration(Class<?> owner, WithLock annotation) {
                 || annotation.shared() == wanted.shared()
                         && annotation.limit() == wanted.limit()
                         && annotation.permits() >= wanted.permits();
+    }
+
+    private List<String> keys(UnaryOperator<String> spelling) {
+        return Arrays.stream(annotation.value()).map(spelling).toList();
     }
 
     private static Class<?> ownerOf(MergedAnnotation<?> annotation) {

@@ -1,5 +1,7 @@
 package io.github.redislock.internal.api.annotation;
 
+import io.github.redislock.internal.runtime.Log;
+
 import org.springframework.aop.framework.autoproxy.AbstractAdvisorAutoProxyCreator;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
@@ -9,6 +11,7 @@ import org.springframework.beans.factory.support.BeanDefinitionRegistryPostProce
 import org.springframework.core.PriorityOrdered;
 
 import java.util.Map;
+import java.util.Optional;
 import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
 
@@ -43,7 +46,8 @@ public final class EarlyBeans implements BeanDefinitionRegistryPostProcessor, Pr
                     @Override
                     public Object postProcessAfterInitialization(Object bean, String name) {
                         if (isEarly(beans)) {
-                            created.add(Map.entry(name, bean));
+                            // A caller of initializeBean may pass no name.
+                            created.add(Map.entry(String.valueOf(name), bean));
                         }
                         return bean;
                     }
@@ -55,17 +59,27 @@ public final class EarlyBeans implements BeanDefinitionRegistryPostProcessor, Pr
         // Before Spring 6.1, this method has no default.
     }
 
-    /** Throws if one of the recorded beans has an annotated method. */
-    public void requireProxies(LockedMethods methods) {
+    /**
+     * Throws if one of the recorded beans has an annotated method. For a prototype it only warns,
+     * because the later instances do lock.
+     */
+    public void requireProxies(ConfigurableListableBeanFactory beans, LockedMethods methods) {
         for (Map.Entry<String, Object> bean : created) {
-            Proxies.requireAround(
-                    bean.getValue(),
-                    methods,
+            Optional<LockedMethod> unlocked = Proxies.findUnlocked(bean.getValue(), methods);
+            if (unlocked.isEmpty()) {
+                continue;
+            }
+            String name = bean.getKey();
+            String fault =
                     "the bean "
-                            + bean.getKey()
+                            + name
                             + " is created before Spring can give it a proxy: inject it into"
                             + " post-processors with @Lazy or an ObjectProvider, and annotate no"
-                            + " post-processor");
+                            + " post-processor";
+            if (!beans.containsBean(name) || beans.isSingleton(name)) {
+                throw new IllegalStateException(unlocked.get().name() + ": " + fault);
+            }
+            Log.warnNow(unlocked.get().name(), fault);
         }
         created.clear();
     }

@@ -50,6 +50,8 @@ final class KeyTemplate {
 
     private static final Pattern PROPERTY = Pattern.compile("\\$\\{([\\w.]+)}");
 
+    private static final Pattern VARIABLE = Pattern.compile("#(\\w+)");
+
     private final String template;
     private final List<Expression> parts;
     private final Class<?>[] types;
@@ -58,18 +60,12 @@ final class KeyTemplate {
     private final String[] names;
 
     /** Maps each variable that an expression may use to the index of its parameter. */
-    private final Map<String, Integer> variables = new HashMap<>();
+    private final Map<String, Integer> variables;
 
     KeyTemplate(String written, Method method, UnaryOperator<String> properties) {
         types = method.getParameterTypes();
         names = new DefaultParameterNameDiscoverer().getParameterNames(method);
-        for (int position = 0; position < types.length; position++) {
-            variables.put("p" + position, position);
-            variables.put("a" + position, position);
-        }
-        for (int position = 0; names != null && position < names.length; position++) {
-            variables.put(names[position], position);
-        }
+        variables = variablesOf(method);
         template = resolve(written, properties);
         parts = parse();
         boolean isConstant = parts.stream().noneMatch(SpelExpression.class::isInstance);
@@ -80,6 +76,39 @@ final class KeyTemplate {
                 checkText(part.getExpressionString(), isConstant);
             }
         }
+    }
+
+    /**
+     * Returns a key with its properties resolved and its parameters named by position, so that two
+     * spellings can be compared. This validates nothing.
+     */
+    static String normalize(String written, Method method, UnaryOperator<String> properties) {
+        String resolved;
+        try {
+            resolved = properties.apply(written);
+        } catch (IllegalArgumentException unset) {
+            return written;
+        }
+        Map<String, Integer> positions = variablesOf(method);
+        return VARIABLE.matcher(resolved)
+                .replaceAll(
+                        found ->
+                                positions.containsKey(found.group(1))
+                                        ? "#p" + positions.get(found.group(1))
+                                        : found.group());
+    }
+
+    private static Map<String, Integer> variablesOf(Method method) {
+        Map<String, Integer> variables = new HashMap<>();
+        for (int position = 0; position < method.getParameterCount(); position++) {
+            variables.put("p" + position, position);
+            variables.put("a" + position, position);
+        }
+        String[] names = new DefaultParameterNameDiscoverer().getParameterNames(method);
+        for (int position = 0; names != null && position < names.length; position++) {
+            variables.put(names[position], position);
+        }
+        return variables;
     }
 
     String fill(Object... arguments) {

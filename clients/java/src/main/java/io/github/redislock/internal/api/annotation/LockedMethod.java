@@ -43,7 +43,11 @@ public final class LockedMethod {
         name = "@WithLock on " + type.getName() + "." + method.getName();
         returnsFuture = Protectable.isFuture(method.getReturnType());
         try {
-            WithLock annotation = Declaration.effective(name, declarations);
+            WithLock annotation =
+                    Declaration.effective(
+                            name,
+                            declarations,
+                            key -> KeyTemplate.normalize(key, method, properties));
             Protectable.require(type, method);
             keys =
                     Arrays.stream(annotation.value())

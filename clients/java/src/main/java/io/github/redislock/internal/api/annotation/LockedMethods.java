@@ -9,6 +9,7 @@ import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
 
 import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
 import java.lang.reflect.Proxy;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -56,7 +57,7 @@ public final class LockedMethods extends StaticMethodMatcherPointcut {
     }
 
     private Map<Method, LockedMethod> scan(Class<?> type) {
-        if (!Declaration.on(type).isEmpty()) {
+        if (!Declaration.on(type).isEmpty() && !annotatesAllMethods(type)) {
             throw new IllegalStateException(
                     "@WithLock on "
                             + type.getName()
@@ -73,6 +74,17 @@ public final class LockedMethods extends StaticMethodMatcherPointcut {
                                     new LockedMethod(owner, method, declarations, properties));
                         });
         return Map.copyOf(found);
+    }
+
+    /** An annotation on the class is harmless if each method of the proxy has one too. */
+    private static boolean annotatesAllMethods(Class<?> type) {
+        Map<Method, List<Declaration>> annotated = declarations(type);
+        return !annotated.isEmpty()
+                && methodsOf(type).stream()
+                        .filter(method -> !Modifier.isPrivate(method.getModifiers()))
+                        .filter(method -> !Modifier.isStatic(method.getModifiers()))
+                        .filter(method -> !ReflectionUtils.isObjectMethod(method))
+                        .allMatch(method -> annotated.containsKey(implementation(method, type)));
     }
 
     /** Returns the annotations that apply to each implementation, the nearest first. */

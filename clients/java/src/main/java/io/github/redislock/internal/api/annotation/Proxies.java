@@ -1,5 +1,7 @@
 package io.github.redislock.internal.api.annotation;
 
+import io.github.redislock.internal.runtime.Log;
+
 import org.aopalliance.aop.Advice;
 import org.springframework.aop.Advisor;
 import org.springframework.aop.Pointcut;
@@ -18,9 +20,13 @@ import java.lang.reflect.Method;
 import java.util.Arrays;
 import java.util.Collection;
 import java.util.Map;
+import java.util.Optional;
 import java.util.stream.Stream;
 
-/** Rejects an annotated bean whose methods Spring would call without the proxy that locks. */
+/**
+ * Finds annotated methods that Spring would call without the proxy that locks. A bean that never
+ * locks is rejected. One that may be correct causes a warning.
+ */
 public final class Proxies {
     private Proxies() {}
 
@@ -36,34 +42,44 @@ public final class Proxies {
         }
         // A second auto-proxy creator may treat an aspect as an ordinary bean.
         if (isInfrastructure(beans, type) && !mayLock(beans.getSingleton(name))) {
-            refuse(
-                    locked.values(),
-                    "Spring gives an aspect, an advice or an advisor no proxy: move the method to"
-                            + " another bean");
+            throw new IllegalStateException(
+                    locked.values().iterator().next().name()
+                            + ": Spring gives an aspect, an advice or an advisor no proxy: move the"
+                            + " method to another bean");
         }
         if (beans.containsBeanDefinition(name)) {
             requireNoLifecycleMethod(beans.getMergedBeanDefinition(name), locked);
         } else if (beans.containsSingleton(name) && !beans.isFactoryBean(name)) {
-            requireAround(
-                    beans.getSingleton(name),
-                    methods,
-                    "registerSingleton gives the bean "
-                            + name
-                            + " no proxy: use registerBean or a @Bean method");
+            findUnlocked(beans.getSingleton(name), methods)
+                    .ifPresent(method -> reportRegistered(name, type, method));
         }
     }
 
-    /** Throws with this fault if the object has an annotated method, but no proxy that locks. */
-    static void requireAround(Object bean, LockedMethods methods, String fault) {
-        if (!mayLock(bean)) {
-            // The annotations of a repository are on its proxy's interface, and not on the target.
-            for (Class<?> type :
-                    Arrays.asList(AopProxyUtils.ultimateTargetClass(bean), bean.getClass())) {
-                if (!methods.of(type).isEmpty() && !isMock(bean)) {
-                    refuse(methods.of(type).values(), fault);
-                }
-            }
+    private static void reportRegistered(String name, Class<?> type, LockedMethod unlocked) {
+        String fault =
+                "registerSingleton gives the bean "
+                        + name
+                        + " no proxy that locks: use registerBean or a @Bean method";
+        if (Arrays.stream(type.getDeclaredMethods())
+                .flatMap(method -> Declaration.on(method).stream())
+                .anyMatch(declaration -> declaration.owner().equals(type))) {
+            throw new IllegalStateException(unlocked.name() + ": " + fault);
         }
+        // A class that only inherits its annotations may be a test's fake, or may delegate to a
+        // bean that locks.
+        Log.warnNow(unlocked.name(), fault);
+    }
+
+    /** Returns an annotated method of the object, unless the object has a proxy that locks. */
+    static Optional<LockedMethod> findUnlocked(Object bean, LockedMethods methods) {
+        if (mayLock(bean)) {
+            return Optional.empty();
+        }
+        // The annotations of a repository are on its proxy's interface, and not on the target.
+        return Stream.of(AopProxyUtils.ultimateTargetClass(bean), bean.getClass())
+                .flatMap(type -> methods.of(type).values().stream())
+                .findFirst()
+                .filter(method -> !isMock(bean));
     }
 
     private static void requireNoLifecycleMethod(
@@ -123,9 +139,5 @@ public final class Proxies {
         } catch (ReflectiveOperationException absent) {
             return false;
         }
-    }
-
-    private static void refuse(Collection<LockedMethod> methods, String fault) {
-        throw new IllegalStateException(methods.iterator().next().name() + ": " + fault);
     }
 }
