@@ -25,8 +25,12 @@ class EventQueue {
   #outgoing: (() => void)[] = [];
   #busyTime = 0;
   #isScheduled = false;
-  /** Until this time, the current backlog keeps the process alive. */
-  #keepsAliveUntil = 0;
+  /** The backlog keeps the process alive until the listeners have spent this much more time. */
+  #keepAliveLeft = 0;
+  /** When the backlog last kept the process alive. */
+  #keptAliveAt = 0;
+  /** The number of calls that are waiting for the backlog. */
+  #waiters = 0;
   /** The number of events that are being published now. It exceeds 1 if a listener causes one. */
   #depth = 0;
   // Both flags last until the queue is empty.
@@ -48,7 +52,7 @@ class EventQueue {
       this.#incoming.push(publish);
       if (this.#isScheduled) return;
       this.#isScheduled = true;
-      this.#keepsAliveUntil = now() + GRACE;
+      this.#keepAliveLeft = GRACE;
       process.on("beforeExit", this.#onBeforeExit).on("exit", this.#onExit);
       inNextTurn(this.#onTurn);
     } else if (!this.#hasLoggedDrop) {
@@ -78,19 +82,27 @@ class EventQueue {
 
   async #wait(time: number): Promise<void> {
     const deadline = now() + time;
+    this.#waiters++;
     while (this.#size > 0 && !this.#hasTimedOut && now() < deadline) {
       // Fake timers from before the import hold back `#onTurn`, but not `scheduler.yield`.
       const size = this.#size;
       await scheduler.yield();
       if (this.#size === size) this.#publishFor(BATCH_TIME);
     }
+    this.#waiters--;
     this.#hasTimedOut = this.#size > 0;
   }
 
   readonly #onTurn = () => {
+    // Unless time is short, publish one event per turn. Code that awaits one event after the other
+    // cannot subscribe again in the middle of a batch.
+    const isUrgent = this.#waiters > 0 || this.#size > ALWAYS_KEPT;
+    const start = now();
     try {
-      this.#publishFor(BATCH_TIME);
+      this.#publishFor(isUrgent ? BATCH_TIME : 0);
     } finally {
+      if (this.#keepAliveLeft > 0) this.#keptAliveAt = now();
+      this.#keepAliveLeft -= now() - start;
       this.#isScheduled = this.#size > 0;
       if (this.#isScheduled) this.#scheduleTurn();
       else process.off("beforeExit", this.#onBeforeExit).off("exit", this.#onExit);
@@ -99,14 +111,14 @@ class EventQueue {
 
   #scheduleTurn(): void {
     const turn = inNextTurn(this.#onTurn);
-    if (now() < this.#keepsAliveUntil) return;
+    if (this.#keepAliveLeft > 0) return;
     // An unreferenced immediate does not wake the event loop, but an unreferenced timer does.
     turn.unref();
     afterDelay(() => turn.ref(), 1).unref();
   }
 
   // If the backlog has only just let go of the process, the exit may have had its second already.
-  readonly #onBeforeExit = () => this.#wait(Math.min(GRACE, now() - this.#keepsAliveUntil));
+  readonly #onBeforeExit = () => this.#wait(Math.min(GRACE, now() - this.#keptAliveAt));
 
   readonly #onExit = () => {
     this.flush();

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { AsyncLocalStorage, createHook } from "node:async_hooks";
 import { spawnSync } from "node:child_process";
 import { channel } from "node:diagnostics_channel";
+import { EventEmitter, once } from "node:events";
 import { readFile, writeFile } from "node:fs/promises";
 import { createRequire } from "node:module";
 import { mock, type TestContext, test } from "node:test";
@@ -99,12 +100,12 @@ test("a listener that throws or rejects is logged, and the others still run", as
 });
 
 test("a listener that removes itself does not hide the event from the next one", async (t) => {
-  const once = t.mock.fn(() => remove());
-  const remove: () => void = addListener(once);
+  const listener = t.mock.fn(() => remove());
+  const remove: () => void = addListener(listener);
   const events = record(t);
   await withLock(new MemoryServer(), "k", () => {});
   assert.deepEqual(events, ["k granted", "k released"]);
-  assert.equal(once.mock.callCount(), 1);
+  assert.equal(listener.mock.callCount(), 1);
 });
 
 test("both builds share listeners, which get the same events as the channels", async (t) => {
@@ -249,6 +250,27 @@ test("a slow listener gets one event per turn of the event loop", async (t) => {
   await until("the others follow", async () => lost === 3);
 });
 
+test("code that awaits one loss after the other misses none", async (t) => {
+  const [losses, heard] = [new EventEmitter(), [] as string[]];
+  t.after(addListener(({ key, outcome }) => losses.emit(outcome, key)));
+  await loseAtOnce(5);
+  void (async () => {
+    for (;;) heard.push(...(await once(losses, "lost")));
+  })();
+  for (let turn = 0; turn < 5; turn++) await nextTurn();
+  assert.deepEqual(heard, ["k0", "k1", "k2", "k3", "k4"]);
+});
+
+test("close delivers in batches while the event loop is busy", async (t) => {
+  let lost = 0;
+  t.after(addListener(({ outcome }) => outcome === "lost" && lost++));
+  const server = await loseAtOnce(500);
+  const busy = setInterval(() => block(5), 1);
+  t.after(() => clearInterval(busy));
+  await close(server);
+  assert.equal(lost, 500);
+});
+
 test("a revoke in a listener does not overtake the event of the grant", async (t) => {
   const server = new MemoryServer();
   t.after(addListener(({ key, outcome }) => outcome === "granted" && server.revoke(key)));
@@ -291,6 +313,11 @@ for (const ending of ["", "process.exit()", "throw new Error('the job failed')"]
 test("a short backlog is delivered before the application's beforeExit handler runs", () => {
   const { stdout } = loseAndEnd(5, 3, 'process.once("beforeExit", () => writeSync(1, "end"))');
   assert.equal(stdout, `${"lost ".repeat(5)}end`);
+});
+
+test("the program's own work does not use up the exit's second", () => {
+  const ending = `process.once("beforeExit", () => writeSync(1, "end")); (${block})(1000)`;
+  assert.equal(loseAndEnd(5, 3, ending).stdout, `${"lost ".repeat(5)}end`);
 });
 
 test("an exit does not wait again for a backlog that has delayed it for a second", () => {
