@@ -76,22 +76,23 @@ impl Place<'_> {
     /// Waits until this caller is at the head. Returns `None` if the queue has stalled, and the
     /// caller must join again.
     pub(crate) async fn reach_head(&self) -> Option<MutexGuard<'_, Idle>> {
-        let (mut head, mut was_stalled) = (pin!(self.queue.head.lock()), false);
+        let (mut head, mut last_stall) = (pin!(self.queue.head.lock()), None);
         loop {
             if let Ok(idle) = timeout(HEARTBEAT, &mut head).await {
                 return Some(idle);
             }
             // One check is not enough: after the runtime was blocked, this caller may be polled
-            // before the head.
-            let is_stalled = self.queue.is_stalled();
-            if is_stalled && was_stalled {
+            // before the head. So two checks must find the same overdue heartbeat.
+            let heartbeat = *locked(&self.queue.last_heartbeat);
+            let stall = self.queue.is_stalled().then_some(heartbeat);
+            if stall.is_some() && stall == last_stall {
                 let mut queues = locked(&self.queues.0);
                 if queues.get(self.key).is_some_and(|entry| self.is_in(entry)) {
                     queues.remove(self.key);
                 }
                 return None;
             }
-            was_stalled = is_stalled;
+            last_stall = stall;
         }
     }
 
@@ -107,6 +108,29 @@ impl Drop for Place<'_> {
             None => {}
             Some((_, length @ 2..)) => *length -= 1,
             Some(_) => drop(queues.remove(self.key)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_runtime_that_is_blocked_again_and_again_costs_no_caller_its_place() {
+        let queues = LocalQueues::default();
+        let (first, second) = (queues.join("k"), queues.join("k"));
+        let _head = first.reach_head().await;
+        let mut requests = pin!(first.queue.lead(pending::<()>()));
+        let mut waiting = pin!(second.reach_head());
+        for _ in 0..4 {
+            assert!(waiting.as_mut().now_or_never().is_none());
+            assert!(requests.as_mut().now_or_never().is_none());
+            tokio::time::advance(3 * HEARTBEAT).await;
         }
     }
 }
