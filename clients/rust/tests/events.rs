@@ -127,6 +127,24 @@ async fn closing_waits_for_events_on_a_paused_clock() -> Outcome {
     Ok(())
 }
 
+#[test]
+fn closing_needs_no_blocking_thread() -> Outcome {
+    // No system has room for such a stack, so `spawn_blocking` would panic as at the thread limit.
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .thread_stack_size(usize::MAX / 4)
+        .build()?;
+    runtime.block_on(async {
+        let locks = MemoryServer::new().locks();
+        locks.add_listener(|_| thread::sleep(SECOND / 50));
+        let events = Recorder::on(&locks);
+        drop(Lock::new("k").acquire(&locks).await?);
+        locks.close().await;
+        events.expect(&["k granted", "k released elsewhere"]);
+        Ok(())
+    })
+}
+
 /// With this many at once, tasks send most of the releases, which thus finish without their callers.
 #[tokio::test(start_paused = true)]
 async fn releases_that_are_cancelled_after_they_took_effect_are_no_losses() -> Outcome {

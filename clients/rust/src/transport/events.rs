@@ -6,11 +6,12 @@
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use tokio::runtime::Handle;
+use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -46,7 +47,9 @@ pub(crate) struct Events {
     listeners: Mutex<Option<Listeners>>,
     queue: Mutex<Queue>,
     has_pending: Condvar,
-    drained: Condvar,
+    drained: Notify,
+    /// Like `drained`, for threads that block.
+    drained_blocking: Condvar,
 }
 
 #[derive(Default)]
@@ -72,7 +75,7 @@ pub(crate) struct Announcement(Arc<Events>);
 
 impl Drop for Announcement {
     fn drop(&mut self) {
-        self.0.finish(&mut locked(&self.0.queue));
+        self.0.finish(locked(&self.0.queue));
     }
 }
 
@@ -162,16 +165,26 @@ impl Events {
     }
 
     /// Waits until the background thread has delivered all deferred events, or until `deadline`.
-    ///
-    /// That thread works in real time, while a paused tokio clock would skip any timeout at once.
-    /// Tokio does not advance such a clock while a blocking task runs.
     pub(super) async fn flush(self: &Arc<Self>, deadline: Instant) {
-        // A listener that blocks on `close` cannot wait for itself.
-        if locked(&self.queue).unfinished > 0 && thread::current().name() != Some(THREAD_NAME) {
+        if is_in_listener() {
+            return;
+        }
+        let left = || deadline.saturating_duration_since(Instant::now());
+        // A paused tokio clock skips the timeout, while the background thread works in real time.
+        // Only then use a blocking task: it can wait for a busy pool, or panic at the thread limit.
+        if timeout(left(), self.until_drained()).await.is_err() && !left().is_zero() {
             let events = self.clone();
-            let flushed = spawn_blocking(move || events.block_until_drained(deadline));
-            // The timeout matters if all of tokio's blocking threads are busy.
-            let _ = timeout(deadline.saturating_duration_since(Instant::now()), flushed).await;
+            let _ = spawn_blocking(move || events.block_until_drained(deadline)).await;
+        }
+    }
+
+    async fn until_drained(&self) {
+        loop {
+            let drained = self.drained.notified();
+            if locked(&self.queue).unfinished == 0 {
+                return;
+            }
+            drained.await;
         }
     }
 
@@ -179,15 +192,18 @@ impl Events {
     /// was deferred, so a listener that never returns delays only the first call.
     #[cfg(feature = "testing")]
     pub(crate) fn flush_blocking(&self, limit: Duration) {
-        let oldest = locked(&self.queue).current.unwrap_or_else(Instant::now);
-        self.block_until_drained(oldest + limit);
+        if !is_in_listener() {
+            let oldest = locked(&self.queue).current.unwrap_or_else(Instant::now);
+            self.block_until_drained(oldest + limit);
+        }
     }
 
     fn block_until_drained(&self, deadline: Instant) {
         let left = deadline.saturating_duration_since(Instant::now());
         let is_busy = |queue: &mut Queue| queue.unfinished > 0;
         let queue = locked(&self.queue);
-        drop(self.drained.wait_timeout_while(queue, left, is_busy));
+        let drained = &self.drained_blocking;
+        drop(drained.wait_timeout_while(queue, left, is_busy));
     }
 
     fn deliver_pending(&self) {
@@ -196,14 +212,16 @@ impl Events {
             (next.delivery)(self);
             let mut queue = locked(&self.queue);
             queue.current = None;
-            self.finish(&mut queue);
+            self.finish(queue);
         }
     }
 
-    fn finish(&self, queue: &mut Queue) {
+    fn finish(&self, mut queue: MutexGuard<'_, Queue>) {
         queue.unfinished -= 1;
         if queue.unfinished == 0 {
-            self.drained.notify_all();
+            drop(queue);
+            self.drained.notify_waiters();
+            self.drained_blocking.notify_all();
         }
     }
 
@@ -222,6 +240,11 @@ impl Events {
         }
         next
     }
+}
+
+/// Whether this is a background thread, on which a listener would wait for its own event.
+fn is_in_listener() -> bool {
+    thread::current().name() == Some(THREAD_NAME)
 }
 
 impl Queue {
@@ -258,5 +281,16 @@ mod tests {
             sender.send(flush.now_or_never()).unwrap();
         });
         assert_eq!(flushed.recv(), Ok(Some(())));
+    }
+
+    #[cfg(feature = "testing")]
+    #[test]
+    fn a_listener_does_not_block_on_its_own_event() {
+        let (events, (sender, flushed)) = (Arc::new(Events::default()), mpsc::channel());
+        events.defer(None, move |own| {
+            own.flush_blocking(8 * OVERDUE);
+            sender.send(()).unwrap();
+        });
+        assert_eq!(flushed.recv_timeout(4 * OVERDUE), Ok(()));
     }
 }
