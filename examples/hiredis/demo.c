@@ -89,7 +89,7 @@ int main(void) {
 
     REQUIRE(redis_lock_acquire(&lock, context, renewer, NAME, TTL_MS, PATIENCE_MS) == REDIS_LOCK_OK);
     REQUIRE(ask(beside, "DEL " NAME) == 1);
-    REQUIRE(ask(beside, "LOCK.ACQUIRE " NAME " another 60000") > lock.token);
+    REQUIRE(ask(beside, "LOCK.ACQUIRE " NAME " another 30000") > lock.token);
     REQUIRE(redis_lock_check(&lock) == REDIS_LOCK_TAKEN);
     REQUIRE(redis_lock_release(&lock) == REDIS_LOCK_TAKEN);
     REQUIRE(ask(beside, "DEL " NAME) == 1);

@@ -97,7 +97,7 @@ expect(LockLost::class, 'is over', function () use ($redis, $beside) {
 expect(LockLost::class, 'somebody else', function () use ($redis, $beside) {
     RedisLock::with($redis, NAME, TTL_MS, null, function ($lock) use ($beside) {
         $beside->del(NAME);
-        command($beside, 'LOCK.ACQUIRE', 'another', 60000);
+        command($beside, 'LOCK.ACQUIRE', 'another', 30000);
         expect(LockLost::class, 'somebody else', fn () => $lock->check());
     });
 });

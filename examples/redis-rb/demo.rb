@@ -72,7 +72,7 @@ end
 expect(RedisLock::Lost, 'somebody else') do
   RedisLock.with(redis, NAME, ttl_ms: TTL_MS) do |lock|
     beside.del(NAME)
-    beside.call('LOCK.ACQUIRE', NAME, 'another', 60_000)
+    beside.call('LOCK.ACQUIRE', NAME, 'another', 30_000)
     expect(RedisLock::Lost, 'somebody else') { lock.check }
   end
 end
