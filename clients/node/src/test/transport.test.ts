@@ -2,7 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ATTEMPT_TIMEOUT, IN_FLIGHT } from "../protocol/protocol.js";
+import type { Connection } from "../adapters/adapter.js";
+import { ATTEMPT_TIMEOUT, IN_FLIGHT, LOOKUP_INTERVAL } from "../protocol/protocol.js";
 import { Request } from "../transport/request.js";
 import { ServerSession } from "../transport/server-session.js";
 import { FakeClock, ScriptedAdapter, settle } from "./leases/fakes.js";
@@ -46,4 +47,34 @@ test("an outage fails any number of requests that wait, and leaves all the room"
   Object.assign(adapter, { outage: () => undefined });
   send(IN_FLIGHT + 1);
   assert.equal(adapter.untaken.length, IN_FLIGHT);
+});
+
+test("replacing a connection does not hide the failure that led to it", async () => {
+  const clock = new FakeClock();
+  const adapter = new ScriptedAdapter(clock, false);
+  const inFlight: ((error: Error) => void)[] = [];
+  const open = (): Connection => ({
+    broken: new Promise(() => {}),
+    send: () => new Promise((_, reject) => inFlight.push(reject)),
+    subscribe: async () => {},
+    close() {
+      for (const reject of inFlight.splice(0)) reject(new Error("Connection is closed."));
+    },
+  });
+  Object.assign(adapter, { bypass: "always", open });
+  const session = new ServerSession(() => adapter, clock);
+  const start = clock.time;
+  const request = new Request(["LOCK.INFO", "a"], "release", Infinity);
+  void session.send(request);
+  const refusal = new Error("NOREPLICAS Not enough good replicas to write.");
+  inFlight.pop()?.(refusal);
+  await settle();
+  await clock.pass(start + LOOKUP_INTERVAL);
+  assert.equal(inFlight.length, 1, "the retry is waiting for its reply");
+
+  void session.send(new Request(["LOCK.INFO", "b"], "release", Infinity));
+  await settle();
+  await clock.pass(start + LOOKUP_INTERVAL * 1.5);
+  assert.equal(request.attempts, 3);
+  assert.equal(request.cause, refusal);
 });

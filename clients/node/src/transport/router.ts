@@ -1,6 +1,6 @@
 import { type Adapter, type Connection, PRIMARY } from "../adapters/adapter.js";
 import { addressOf, pickRandom } from "../adapters/cluster.js";
-import { messageOf } from "../protocol/errors.js";
+import { messageOf, TimeoutError } from "../protocol/errors.js";
 import {
   ATTEMPT_TIMEOUT,
   type Command,
@@ -27,6 +27,7 @@ interface OwnConnection {
   inFlight: number;
   isSuspect: boolean;
   hasReplied: boolean;
+  isReplaced: boolean;
 }
 
 type Listener = (value: unknown) => void;
@@ -153,6 +154,11 @@ export class Router {
     } catch (error) {
       reply.then(onLateReply, () => {});
       own.isSuspect ||= suggestsFailover(error);
+      // The package closed this connection itself. Reporting that would hide the request's earlier
+      // failure, such as `NOREPLICAS`.
+      if (own.isReplaced && codeOf(error) === undefined) {
+        throw new TimeoutError("timeout waiting for a reply");
+      }
       throw error;
     } finally {
       own.inFlight--;
@@ -164,7 +170,10 @@ export class Router {
     const now = this.clock.now();
     const old = this.#connections.get(server);
     if (old && !(old.isSuspect && now >= old.keptUntil)) return old;
-    old?.connection.close();
+    if (old) {
+      old.isReplaced = true;
+      old.connection.close();
+    }
     const connection = this.adapter.open(server);
     const own = {
       connection,
@@ -173,6 +182,7 @@ export class Router {
       inFlight: 0,
       isSuspect: false,
       hasReplied: false,
+      isReplaced: false,
     };
     void connection.broken.then(() => {
       own.isSuspect = true;
