@@ -4,9 +4,11 @@ A subclass or a patch can add a key prefix, and a client with a single connectio
 another database. A connection of the package's own would then lock the wrong key.
 """
 
+import asyncio
 import contextlib
 import copy
 import itertools
+import sys
 import threading
 from collections.abc import Iterator, Sequence
 from typing import Any
@@ -75,6 +77,7 @@ class BorrowedClient:
         # The prefix may come from a context variable, such as the caller's tenant.
         context = request.holder.context.copy()
         work = self._runtime.in_context(context, self._execute(request, connection))
+        unrelated = sys.exc_info()[1]
         try:
             if self._has_one_connection:
                 self._calls[work] = threading.get_ident()
@@ -84,6 +87,16 @@ class BorrowedClient:
             return await self._runtime.attempt(work, ATTEMPT_TIMEOUT, CONNECT_STEPS)
         except self._library.errors.ResponseError as error:
             return error
+        except TimeoutError as timeout:
+            # An asyncio client retries a wrong password for longer than the time limit, so the
+            # caller would wait for ever. The cancelled backoff has that error as its context.
+            cause = timeout.__context__
+            while isinstance(cause, asyncio.CancelledError):
+                cause = cause.__context__
+            is_refused = isinstance(cause, self._library.errors.AuthenticationError)
+            if cause and is_refused and cause is not unrelated:
+                raise cause from None
+            raise
         finally:
             self._calls.pop(work, None)
 
