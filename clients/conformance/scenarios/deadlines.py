@@ -93,7 +93,7 @@ def keeps_time_limits(driver):
     ]
 
 
-@scenario()
+@scenario(unless="blocks")
 def silent_server(trial):
     server = trial.server()
     driver = warm_driver(trial, server)

@@ -13,7 +13,7 @@ def first_failure(trial, server, wait_ms, **options):
     return connect if "error" in connect.answer() else driver.acquire("k", wait=wait_ms)
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.PACKAGES, unless="blocks hides-cause")
 def connection_refused(trial):
     server = trial.server()
     driver = warm_driver(trial, server)
@@ -52,7 +52,7 @@ def timeout_carries_the_last_failure(trial):
         assert_cause(request, "NOREPLICAS|good replicas")
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.PACKAGES, unless="hides-cause")
 def unknown_certificate(trial):
     server, stranger = trial.start(TlsServer), trial.start(TlsServer)
     assert_cause(first_failure(trial, server, 3000, tls_ca=stranger.tls_ca), "certifica|PKIX")

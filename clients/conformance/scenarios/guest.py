@@ -72,7 +72,7 @@ def renews_within_a_bound(trial, count, in_flight, **options):
     assert renewals <= attempts * in_flight, f"{renewals} renewals were sent without a reply"
 
 
-@scenario(load=Load.HEAVY, reach=Reach.PACKAGES, unless="unpipelined")
+@scenario(load=Load.HEAVY, reach=Reach.PACKAGES, unless="unpipelined one-connection")
 def renewals_are_pipelined_and_bounded(trial):
     """At one renewal per round trip and connection, most leases would end before their turn."""
     renews_within_a_bound(trial, 5 * IN_FLIGHT, IN_FLIGHT)

@@ -33,9 +33,9 @@ class Reach(enum.IntEnum):
 @dataclass(frozen=True)
 class Scenario:
     run: Callable
-    # A trait that the client must have, and one that it must not have.
+    # A trait that the client must have, and those that it must not have, separated by spaces.
     needs: str | None = None
-    unless: str | None = None
+    unless: str = ""
     reach: Reach = Reach.CLIENTS
     load: Load = Load.LIGHT
     # Runs once, with drivers of all selected packages.
@@ -54,7 +54,7 @@ class Scenario:
         return self.safety or self.name.startswith(("exclusion.", "loss."))
 
     def applies_to(self, target):
-        return self.needs in (None, *target.traits) and self.unless not in target.traits
+        return self.needs in (None, *target.traits) and target.traits.isdisjoint(self.unless.split())
 
 
 SCENARIOS = []

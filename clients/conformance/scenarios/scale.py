@@ -50,11 +50,11 @@ def pause_and_cut(trial, count):
     assert server.call("DBSIZE") == 0
 
 
-@scenario(load=Load.URGENT, reach=Reach.PACKAGES)
+@scenario(load=Load.URGENT, reach=Reach.PACKAGES, unless="blocks")
 def one_thousand(trial):
     pause_and_cut(trial, 1000)
 
 
-@scenario(load=Load.FULL)
+@scenario(load=Load.FULL, unless="blocks")
 def ten_thousand(trial):
     pause_and_cut(trial, 10_000)

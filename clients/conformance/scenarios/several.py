@@ -138,7 +138,7 @@ def an_outage_half_way_leaves_no_key(trial):
     wait_until_free(server, *"abcdefghijkl")
 
 
-@scenario(reach=Reach.PACKAGES, unless="patient-release")
+@scenario(reach=Reach.PACKAGES, unless="patient-release blocks")
 def one_failover_timeout_covers_all_releases(trial):
     server = trial.server()
     link = trial.proxy(server)

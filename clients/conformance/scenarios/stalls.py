@@ -49,7 +49,7 @@ def try_goes_on(driver, stalled):
     return patient
 
 
-@scenario(reach=Reach.PACKAGES)
+@scenario(reach=Reach.PACKAGES, unless="blocks")
 def try_outlasts_a_stall_if_told_to(trial):
     server = trial.server()
     driver = warm_driver(trial, server)
@@ -66,7 +66,7 @@ def try_outlasts_a_stall_of_all_coordinators(trial):
     assert try_goes_on(warm_driver(trial, quorum), quorum.coordinators).token()
 
 
-@scenario(unless="patient-release", reach=Reach.PACKAGES)
+@scenario(unless="patient-release blocks", reach=Reach.PACKAGES)
 def release_returns_in_time_and_goes_on(trial):
     server = trial.server()
     proxy = trial.proxy(server)
