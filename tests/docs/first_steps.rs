@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use testkit::{Flavour, Server, module_path, on_every_server};
+use testkit::{Flavour, Reply, Server, module_path, on_every_server};
 
 use crate::{Block, Page, Scene, play, settings};
 
@@ -48,7 +48,7 @@ on_every_server! {
             }
             // A killed process loses no unsynced write, so only the doctor can tell that a power cut would not either.
             let advice = server.call("LOCK.DOCTOR");
-            let mut advice = advice.items().iter().map(|line| line.as_text());
+            let mut advice = advice.items().iter().map(Reply::as_text);
             assert_eq!(advice.find(|line| line.contains("append") || line.contains("max-ttl")), None);
         }
     }

@@ -553,12 +553,13 @@ fn check_shell(line: &str, flavour: Flavour) -> Result<(), String> {
             exists(help.status.success(), subcommand)
         }
         ["redis-lock-top", arguments @ ..] => runs_once(&Server::start(flavour), arguments),
-        // `tests/newcomer/trial.py` runs these lines.
-        ["python3", "-m", "venv", _] | [".", "target/venv/bin/activate"] => Ok(()),
         ["pip", "install", folder] => exists(root().join(folder).is_dir(), folder),
         [".ci/run"] => exists(root().join(".ci/run").is_file(), line),
-        // Nothing to check, since Cargo has already built the project for this test.
-        ["cargo", "build", "--locked", ..] => Ok(()),
+        // Nothing to check, since Cargo has already built the project for this test, and
+        // `tests/newcomer/trial.py` runs the lines for Python.
+        ["cargo", "build", "--locked", ..]
+        | ["python3", "-m", "venv", _]
+        | [".", "target/venv/bin/activate"] => Ok(()),
         ["scripts/test", suite, "-k", filter, ..] => {
             let file = format!("tests/{suite}/{}.rs", filter.replace("::", "/"));
             exists(root().join(file).is_file(), filter)
