@@ -1,6 +1,5 @@
 """Rule 5: the package leaves connections, threads and messages to the application."""
 
-import os
 import time
 
 from testkit import Cluster, wait_until
@@ -89,11 +88,15 @@ def renewals_go_first(trial):
     """The acquires take longer to get through the link than the lease lasts."""
     server = trial.server()
     proxy = trial.proxy(server)
-    driver = warm_driver(trial, proxy)
+    at_once, options = IN_FLIGHT, {}
+    if "unpipelined" in trial.target.traits:
+        # A round trip then carries one request on each connection of half of the pool.
+        at_once, options = 10, {"pool": 20}
+    elif "one-connection" in trial.target.traits:
+        at_once = 1
+    driver = warm_driver(trial, proxy, **options)
     lock = hold(driver, "k", ttl=4500)
     proxy.delay = 0.17
-    # Without pipelines, a round trip carries half of a pool of ten connections per core.
-    at_once = 5 * os.cpu_count() if "unpipelined" in trial.target.traits else IN_FLIGHT
     count = 14 * at_once
     for _ in range(count):
         driver.acquire("k", keep=LONGEST_KEEP_MS)

@@ -54,7 +54,8 @@ class Scenario:
         return self.safety or self.name.startswith(("exclusion.", "loss."))
 
     def applies_to(self, target):
-        return self.needs in (None, *target.traits) and target.traits.isdisjoint(self.unless.split())
+        is_ruled_out = not target.traits.isdisjoint(self.unless.split())
+        return self.needs in (None, *target.traits) and not is_ruled_out
 
 
 SCENARIOS = []
