@@ -89,7 +89,7 @@ def renewals_go_first(trial):
     server = trial.server()
     proxy = trial.proxy(server)
     at_once, options = IN_FLIGHT, {}
-    if "unpipelined" in trial.target.traits:
+    if trial.target.traits & {"unpipelined", "borrowed-pool"}:
         # A round trip then carries one request on each connection of half of the pool.
         at_once, options = 10, {"pool": 20}
     elif "one-connection" in trial.target.traits:
