@@ -1,0 +1,195 @@
+//! The steps that change a server's role or history: promotions, syncs, restarts and proofs.
+
+use super::{Ack, CRON, LAG, QUIET, Server, TTL, World};
+use crate::failover::{NewPrimary, OldPrimary, trusts_own_file};
+use crate::quiet::Quiet;
+use std::mem;
+
+impl World {
+    pub(super) fn promote(&mut self, at: usize) {
+        if !self.servers[at].is_primary {
+            self.begin_history(at);
+            let (now, timing) = (self.now(at), self.timing());
+            let server = &mut self.servers[at];
+            server.failover.promoted(timing, now);
+            server.epoch = self.histories;
+            server.frozen_at = server.frozen_at.map(|_| self.time);
+        }
+    }
+
+    pub(super) fn begin_history(&mut self, at: usize) {
+        self.histories += 1;
+        self.drop_replicas(at);
+        let server = &mut self.servers[at];
+        server.is_primary = true;
+        server.follows = None;
+        server.inherited = server.data;
+        server.data.history = self.histories;
+        server.failover.isolation.begin_as_primary();
+        if self.layout.unprotected != Some(at) {
+            server.quiet.begin_suspended(TTL + LAG);
+        }
+    }
+
+    pub(super) fn follow(&mut self, at: usize, primary: usize, is_in_transaction: bool) {
+        if at == primary {
+            return;
+        }
+        let is_quiet = self.servers[at].quiet.left_without_doubt(self.now(at)) > 0;
+        self.drop_replicas(at);
+        let epoch = self.servers[primary].epoch;
+        let server = &mut self.servers[at];
+        server.epoch = epoch;
+        if server.follows.replace(primary) != Some(primary) {
+            server.is_connected = false;
+            server.failover.demoted(OldPrimary {
+                end: server.data.position(),
+                highest_token: server.fence.highest(),
+                is_quiet,
+                has_max_ttl: self.layout.unprotected != Some(at),
+                is_in_transaction,
+            });
+        }
+        server.is_primary = false;
+        server.is_cut = false;
+        server.has_majority = false;
+        server.last_contact = None;
+        server.heard_since_stall = None;
+        server.asks_replicas = false;
+        server.quiet = Quiet::default();
+        self.sync(at);
+    }
+
+    /// Disconnects all replicas of server `at`.
+    fn drop_replicas(&mut self, at: usize) {
+        self.servers[at].acks = Default::default();
+        self.servers[at].unread_requests = Default::default();
+        for replica in &mut self.servers {
+            replica.is_connected &= replica.follows != Some(at);
+        }
+    }
+
+    /// Lets replica `at` catch up with the server that it follows, if it can reach that server. The source may itself
+    /// be a replica.
+    pub(super) fn sync(&mut self, at: usize) {
+        let Some(from) = self.servers[at].follows else {
+            return;
+        };
+        let now = self.now(from);
+        let [replica, source] = self
+            .servers
+            .get_disjoint_mut([at, from])
+            .expect("two servers");
+        // A replica can hide that it followed another primary, by restoring an up-to-date backup of `source`.
+        // Assumption: no such replica returns within `QUIET` ms of `source` losing its replicas.
+        let is_disguised = replica.has_forgotten
+            && replica.data.history == source.data.history
+            && source.last_contact.is_some_and(|contact| {
+                replica.data.offset >= contact.offset && self.time < contact.time + QUIET
+            });
+        if replica.is_cut || replica.is_frozen() || source.is_frozen() || is_disguised {
+            return;
+        }
+        if !mem::replace(&mut replica.is_connected, true) {
+            let from = Some(replica.data.position());
+            source.failover.isolation.asked_to_sync(from, now);
+        }
+        // Syncing overwrites this replica's replication id. If the source is itself a replica, the old id is not
+        // reported to a primary, so any evidence that this replica followed another primary is lost.
+        replica.has_forgotten = !source.is_primary
+            && (replica.has_forgotten || replica.data.history != source.data.history);
+        replica.data = source.data;
+        replica.epoch = source.epoch;
+        replica.failover.synced();
+        if source.is_primary {
+            source.acks[at] = Some(Ack {
+                time: self.time,
+                offset: source.data.offset,
+            });
+            source.unread_requests[at] = None;
+            source.heard_since_stall.take_if(|heard| {
+                heard[at] = true;
+                heard.iter().filter(|is_heard| **is_heard).count() >= self.layout.servers / 2
+            });
+            self.count_replicas(from);
+        }
+    }
+
+    pub(super) fn restore(&mut self, at: usize) {
+        self.drop_replicas(at);
+        let server = &mut self.servers[at];
+        *server = Server {
+            data: server.backup,
+            backup: server.backup,
+            epoch: server.epoch,
+            has_forgotten: server.has_forgotten || server.data.history != server.backup.history,
+            ..Server::default()
+        };
+    }
+
+    /// Restarts a primary from its AOF. `trusts_own_file` may let it skip the pause on grants (the quiet time), unless
+    /// the restart interrupted such a pause. A real server remembers an unfinished pause in a marker file.
+    pub(super) fn recover(&mut self, at: usize) {
+        if !self.servers[at].is_primary {
+            return;
+        }
+        let was_quiet = self.servers[at].quiet.left_without_doubt(self.now(at)) > 0;
+        let data = self.servers[at].data;
+        self.restore(at);
+        self.servers[at].data = data;
+        self.begin_history(at);
+        if !was_quiet && trusts_own_file(self.timing().needed_replicas, self.layout.is_cluster) {
+            self.servers[at].quiet.end();
+        }
+        self.count_replicas(at);
+        // A cluster node does not serve right after its start, so its clock passes the tokens that it has forgotten.
+        if self.layout.is_cluster {
+            self.wait(CRON);
+        }
+    }
+
+    /// Asks the demoted server `at` for its [`Proof`] that its successor has every lock, and keeps the proof for a
+    /// later `Present` step.
+    ///
+    /// The successor in the proof is the first new primary that is passed to `Failover::follows`. A real server calls
+    /// `follows` soon after connecting, unless it is still loading data. The model delays the call until here, to test
+    /// the worst case: by now the server may be replicating a different primary's data.
+    pub(super) fn fetch(&mut self, at: usize) {
+        let now = self.now(at);
+        let server = &mut self.servers[at];
+        server.failover.follows(server.data.position().id, now);
+        self.proof = server.failover.proof(now).ok().or(self.proof);
+    }
+
+    pub(super) fn present(&mut self, at: usize) {
+        let Some(proof) = self.proof.filter(|_| self.is_quiet(at)) else {
+            return;
+        };
+        // With more than three servers, a third primary could renew the lease unnoticed by the old and the new one.
+        // Assumption: planned failovers exclude this case. So the model does not present the proof if a third primary
+        // made the latest renewal.
+        let is_third = |id| id != proof.end.id && id != proof.successor;
+        if self.layout.servers > 3 && self.renewed_in.is_some_and(is_third) {
+            return;
+        }
+        let now = self.now(at);
+        let server = &mut self.servers[at];
+        let new = NewPrimary {
+            id: server.data.position().id,
+            inherited: server.inherited.position(),
+        };
+        if server
+            .failover
+            .accept(&proof, new, &mut server.fence, now)
+            .is_ok()
+        {
+            server.quiet.end();
+            self.accepted_proofs += 1;
+            // Assumption: with three or more servers, two replicas have connected to the new primary by now. Otherwise
+            // it could conclude that there are only two servers, and not check later whether it has been replaced.
+            if self.layout.servers > 2 {
+                server.failover.isolation.saw_replicas(2);
+            }
+        }
+    }
+}
