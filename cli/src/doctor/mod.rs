@@ -34,8 +34,9 @@ use report::{NextStart, Report};
 use serde_json::json;
 
 /// The line that tells the operator that `CONFIG REWRITE` is safe. Operators' scripts search for its first words.
-const WOULD_START: &str =
-    "Every server would start again after CONFIG REWRITE, in case Sentinel or a tool sends it.";
+const WOULD_START: &str = "Every server would start again after CONFIG REWRITE.";
+/// Follows `WOULD_START`, which alone reads as advice to send the command.
+const WHO_REWRITES: &str = "That matters because Sentinel and redis-lock failover send it.";
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -88,7 +89,8 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
             "crash": cost,
         }))?;
     } else {
-        let start = (would_start == Some(true)).then(|| WOULD_START.to_owned());
+        let start = (would_start == Some(true)).then_some([WOULD_START, WHO_REWRITES]);
+        let start = start.into_iter().flatten().map(str::to_owned);
         let lines = reports.iter().flat_map(Report::lines);
         print(
             lines

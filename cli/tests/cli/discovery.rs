@@ -66,7 +66,7 @@ on_servers! {
         await_replicas(&primary, 1);
         let text = verdict(&[primary.port(), replica.port(), last.port()], 0);
         assert!(has_line(&text, &[&address(&last), "Nothing is wrong"]), "{text}");
-        assert!(text.contains("Every server would start again"), "{text}");
+        assert!(text.contains("\nEvery server would start again after CONFIG REWRITE.\n"), "{text}");
         let remedy = format!("REPLICAOF 127.0.0.1 {}", primary.port());
         assert!(has_line(&text, &[&address(&last), "WARNING", &address(&replica), &remedy]), "{text}");
         assert!(text.contains("ruled out, since a replica follows") && !text.contains("keeps one holder"), "{text}");
