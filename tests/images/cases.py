@@ -281,7 +281,10 @@ def folders_of_root(_checkout: Checkout) -> None:
         stop(container)
 
     folder = folder_for_data(0, "lost+found")
-    assert podman("wait", start_on(folder, "redis-lock")) == "1"
+    failed = start_on(folder, "redis-lock")
+    assert podman("wait", failed) == "1"
+    # The container keeps its published port until it is removed.
+    podman("rm", failed)
     os.chown(folder.removeprefix("--volume=").removesuffix(":/data"), 999, 999)
     container = start_on(folder, "redis-lock")
     assert connect().call("LOCK.ACQUIRE order alice 1000") > 0
