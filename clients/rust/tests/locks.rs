@@ -357,7 +357,7 @@ fn the_code_of_the_readme_is_tested() {
         .skip(1)
         .filter_map(|rest| rest.split("```").next())
         .collect();
-    assert_eq!(pieces.len(), 13);
+    assert_eq!(pieces.len(), 12);
     for piece in pieces {
         assert!(
             lines(concat!(include_str!("locks.rs"), include_str!("memory.rs")))
