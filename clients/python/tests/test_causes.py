@@ -6,6 +6,8 @@ import socket
 import pytest
 import redis
 import redis.asyncio
+from redis.asyncio.retry import Retry
+from redis.backoff import ConstantBackoff
 
 from redis_lock_client import AsyncLock, Lock, Quorum
 from redis_lock_client._adapter.library import Library
@@ -84,3 +86,19 @@ def test_a_full_coordinator_that_answers_the_login_is_no_wrong_password(server, 
     with pytest.raises(redis.ConnectionError) as failure:
         attempt(kind, server.port, password="secret")
     assert Library("redis", is_async=False).is_transient(failure.value)
+
+
+def test_a_borrowed_client_that_retries_a_wrong_password_names_it(server):
+    server.call("CONFIG", "SET", "requirepass", "right")
+    # The first back-off outlasts an attempt.
+    retry = Retry(ConstantBackoff(60), 1)
+    with pytest.raises(redis.AuthenticationError):
+        attempt("borrowed asyncio", server.port, wait=20, password="wrong", retry=retry)
+
+
+def test_a_timeout_is_not_blamed_on_an_error_that_the_application_is_handling(silent_port):
+    try:
+        raise redis.AuthenticationError("of another server")
+    except redis.AuthenticationError:
+        with pytest.raises(redis.TimeoutError):
+            attempt("borrowed asyncio", silent_port, wait=2.5)
