@@ -263,11 +263,13 @@ sample-beyond-default: servers
 sample-pairings: servers
 	scripts/test server system --on redis-7.0 --after-default --or $(WITH_TLS) --or $(AS_CLUSTER) --or $(WITH_IO_THREADS) --or $(WITH_REPLICAS)
 
-# This server allocates with libc, so that valgrind sees each allocation for itself.
+# This server allocates with libc, so that valgrind sees each allocation for itself. A debug build is
+# too slow there for short leases, but only it can be made to panic.
 valgrind: servers ## Run the tests of one server under valgrind
 	scripts/install-deps --valgrind
 	scripts/fetch-servers valkey-9.1.2
-	scripts/test server system $(call on,valkey-9.1.2) --mode valgrind --threads 2
+	scripts/test server -k a_bug_is_an_error $(call on,valkey-9.1.2) --mode valgrind
+	scripts/test server system $(call on,valkey-9.1.2) --mode valgrind --release --threads 2
 
 # UPDATE=1 writes the counts to benches/baselines/instructions.json instead of comparing them.
 instructions: servers ## Check instruction counts against the baseline

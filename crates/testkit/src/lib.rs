@@ -107,7 +107,7 @@ pub use self::{
     silent_resolver::SilentResolver,
     snapshot::{Entry, Snapshot},
     valgrind::module_errors,
-    wait::{deadline, wait_at_most, wait_for, wait_until},
+    wait::{deadline, scaled_ms, wait_at_most, wait_for, wait_until},
     wire::certify,
     witness::Witness,
     words::{ToWord, ToWords, Words},

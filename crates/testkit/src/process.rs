@@ -124,13 +124,16 @@ impl Process {
         seen.ok_or("the server does not answer any more")??;
         if valgrind::is_on() {
             // Shut the server down cleanly, so that Valgrind checks for leaks. Use `SIGTERM`, because `SHUTDOWN` may
-            // need a password.
-            let status = Command::new("kill").arg(self.id().to_string()).status();
-            assert!(
-                status.is_ok_and(|status| status.success()),
-                "no signal was sent"
-            );
-            wait_at_most(deadline(), || self.ended()).ok_or("the server does not shut down")?;
+            // need a password. Repeat it, because a server refuses while it writes its first append-only file.
+            let terminate = || {
+                let status = Command::new("kill").arg(self.id().to_string()).status();
+                assert!(
+                    status.is_ok_and(|status| status.success()),
+                    "no signal was sent"
+                );
+                wait_at_most(deadline() / 20, || self.ended())
+            };
+            wait_at_most(deadline(), terminate).ok_or("the server does not shut down")?;
         }
         Ok(())
     }

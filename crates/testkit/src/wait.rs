@@ -8,6 +8,9 @@ use super::valgrind;
 /// The default timeout for waiting for a condition or a reply.
 const DEADLINE: Duration = Duration::from_secs(10);
 
+/// How many times longer a test waits under Valgrind.
+const SLOWDOWN: u32 = 12;
+
 /// The polling interval is 1% of the time waited so far, within these bounds. Always polling every millisecond would
 /// let a few idle tests occupy a core.
 const SHORTEST_REST: Duration = Duration::from_millis(1);
@@ -20,7 +23,20 @@ pub fn deadline() -> Duration {
 
 /// Lengthens `time` if the servers run under Valgrind.
 pub(super) fn scaled(time: Duration) -> Duration {
-    if valgrind::is_on() { time * 12 } else { time }
+    if valgrind::is_on() {
+        time * SLOWDOWN
+    } else {
+        time
+    }
+}
+
+/// Lengthens a short lease under Valgrind, where the first run of a command can take longer than `ms`.
+pub fn scaled_ms(ms: i64) -> i64 {
+    if valgrind::is_on() {
+        ms * i64::from(SLOWDOWN)
+    } else {
+        ms
+    }
 }
 
 /// Polls until `done` returns true. Panics after [`deadline`], with `what` in the message.

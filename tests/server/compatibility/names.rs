@@ -75,6 +75,8 @@ on_every_server! {
             // settings.
             let module = format!("\"{}\"", module_path().display());
             let server = Server::build(flavour).coordinator_only().config("loadmodule", &module).start();
+            // Under Valgrind, the first `WATCHDOG` takes longer than the shortest lease of `surface.txt`.
+            server.raw().call("LOCK.ACQUIRE first o 60000 WATCHDOG");
             let surface = fs::read_to_string(release.join("surface.txt")).unwrap();
             let lost: Vec<&str> = surface.lines().filter(|line| !offers(&server, line)).collect();
             assert!(lost.is_empty(), "{}: {lost:#?}", release.display());

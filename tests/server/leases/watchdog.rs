@@ -249,7 +249,7 @@ on_every_server! {
     /// ttl.
     fn a_client_that_is_silent_for_thirty_times_its_ttl_still_holds(flavour) {
         let server = Server::start(flavour);
-        let held = [200, 400, 800, 1_600].into_iter().any(|ttl| {
+        let held = [200, 400, 800, 1_600].map(testkit::scaled_ms).into_iter().any(|ttl| {
             let mut client = server.raw();
             let mut stream = server.replication_stream();
             let token = client.call(("LOCK.ACQUIRE", "k", "o", ttl, "WATCHDOG")).as_int();
@@ -851,7 +851,7 @@ on_every_server! {
     fn a_lease_expires_while_the_server_refuses_writes(flavour) {
         let server = Server::start(flavour);
         let mut holder = server.raw();
-        assert!(holder.call(("LOCK.ACQUIRE", "k", "o", 300, "WATCHDOG")).as_int() > 0);
+        assert!(holder.call(("LOCK.ACQUIRE", "k", "o", testkit::scaled_ms(300), "WATCHDOG")).as_int() > 0);
         let [_, (halt, go_on)] = HALTS;
         assert_eq!(server.call(halt), "OK");
         wait_until("the lease to be lost", || (watchdogs(&server), lost(&server)) == (0, 1));

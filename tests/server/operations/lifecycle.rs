@@ -372,7 +372,7 @@ on_every_server! {
             (&b"%s%n"[..], &b"%d%n%n"[..], "the watched lock %s%n of %d%n%n is lost"),
             (b"\0\xff\n", b"a\r\nb", "the watched lock \\x00\\xff\\n of a\\r\\nb is lost"),
         ] {
-            let acquire = ("LOCK.ACQUIRE", key, owner, 300, "WATCHDOG");
+            let acquire = ("LOCK.ACQUIRE", key, owner, testkit::scaled_ms(300), "WATCHDOG");
             let mut holder = server.raw();
             assert!(holder.call(acquire).as_int() > 0);
             server.call(("DEL", key));

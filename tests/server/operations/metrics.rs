@@ -1046,7 +1046,7 @@ on_every_server! {
         for key in names {
             for owner in names {
                 let mut holder = server.raw();
-                let reply = holder.call(("LOCK.ACQUIRE", key, owner, 300, "WATCHDOG"));
+                let reply = holder.call(("LOCK.ACQUIRE", key, owner, testkit::scaled_ms(300), "WATCHDOG"));
                 assert!(reply.as_int() > 0);
                 server.call(("DEL", key));
                 let show = |name: &[u8]| name[..name.len().min(64)].escape_ascii().to_string();
