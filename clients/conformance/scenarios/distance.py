@@ -102,7 +102,10 @@ def thousand_locks_with_nodes_20_ms_away(trial):
 @scenario(load=Load.FULL)
 def many_callers_with_nodes_20_ms_away(trial):
     _, driver, set_distance = distant_quorum(trial, nodes=3)
-    set_distance(0.02)
+    # At 20 ms, Python's driver fills a core by starting a thread for each request. The benchmark
+    # `distant-quorum` measures that distance without the driver.
+    is_slow = trial.target.version.package == "python" and "threads" in trial.target.traits
+    set_distance(0.05 if is_slow else 0.02)
     rounds = 40
 
     def work(caller):

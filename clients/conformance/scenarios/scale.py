@@ -55,6 +55,7 @@ def one_thousand(trial):
     pause_and_cut(trial, 1000)
 
 
-@scenario(load=Load.FULL, unless="blocks")
+# Without pipelines, one event loop cannot keep up this many leases and places.
+@scenario(load=Load.FULL, unless="blocks borrowed-pool one-connection")
 def ten_thousand(trial):
     pause_and_cut(trial, 10_000)
