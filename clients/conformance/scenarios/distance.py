@@ -100,7 +100,7 @@ def thousand_locks_with_nodes_20_ms_away(trial):
 
 
 @scenario(load=Load.FULL)
-def many_callers_with_nodes_20_ms_away(trial):
+def many_callers_with_distant_nodes(trial):
     _, driver, set_distance = distant_quorum(trial, nodes=3)
     # At 20 ms, Python's driver fills a core by starting a thread for each request. The benchmark
     # `distant-quorum` measures that distance without the driver.

@@ -55,7 +55,6 @@ def one_thousand(trial):
     pause_and_cut(trial, 1000)
 
 
-# Without pipelines, one event loop cannot keep up this many leases and places.
-@scenario(load=Load.FULL, unless="blocks borrowed-pool one-connection")
+@scenario(load=Load.FULL, unless="blocks few-waiters")
 def ten_thousand(trial):
     pause_and_cut(trial, 10_000)

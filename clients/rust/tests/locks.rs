@@ -226,7 +226,7 @@ async fn readme_redlock() -> Outcome {
 }
 
 #[tokio::test]
-async fn readme_maximum_hold() -> Outcome {
+async fn maximum_hold() -> Outcome {
     let server = Server::start();
     let locks = connect(&server).await?;
 
