@@ -11,19 +11,11 @@ use std::sync::OnceLock;
 const DEFAULT_LAG_S: u64 = 10;
 const DEFAULT_NODE_TIMEOUT_MS: u64 = 15_000;
 
-/// A numeric server setting. Its discriminant is its index in `NAMES`.
-#[derive(Clone, Copy)]
-enum Number {
-    MaxLag,
-    NodeTimeout,
-    ReplicasToWrite,
-}
-
-const NAMES: [&str; 3] = [
-    "min-replicas-max-lag",
-    "cluster-node-timeout",
-    "min-replicas-to-write",
-];
+const MAX_LAG: &str = "min-replicas-max-lag";
+const NODE_TIMEOUT: &str = "cluster-node-timeout";
+const REPLICAS_TO_WRITE: &str = "min-replicas-to-write";
+/// The settings that [`number`] can read.
+const NUMBERS: [&str; 3] = [MAX_LAG, NODE_TIMEOUT, REPLICAS_TO_WRITE];
 
 /// Computes how long to pause grants after a restart or failover, for leases of up to `longest_ms`.
 ///
@@ -31,10 +23,10 @@ const NAMES: [&str; 3] = [
 /// that time is `min-replicas-max-lag` plus two seconds, since the server counts lag in whole seconds and checks it
 /// once a second. In a cluster, `cluster-node-timeout` is used instead if it is longer.
 pub(super) fn timing(ctx: Context<'_>, longest_ms: u64) -> Timing {
-    let lag = number(ctx, Number::MaxLag, DEFAULT_LAG_S).saturating_add(2);
+    let lag = number(ctx, MAX_LAG, DEFAULT_LAG_S).saturating_add(2);
     let lag_ms = lag.saturating_mul(1_000);
     let others_grant_ms = if ctx.is_in_cluster() {
-        lag_ms.max(number(ctx, Number::NodeTimeout, DEFAULT_NODE_TIMEOUT_MS))
+        lag_ms.max(number(ctx, NODE_TIMEOUT, DEFAULT_NODE_TIMEOUT_MS))
     } else {
         lag_ms
     };
@@ -47,22 +39,22 @@ pub(super) fn timing(ctx: Context<'_>, longest_ms: u64) -> Timing {
 
 /// The value of `min-replicas-to-write`, or 0 if `min-replicas-max-lag 0` has disabled that check.
 pub(super) fn needed_replicas(ctx: Context<'_>) -> u64 {
-    good_replicas(ctx).map_or(0, |_| number(ctx, Number::ReplicasToWrite, 1))
+    good_replicas(ctx).map_or(0, |_| number(ctx, REPLICAS_TO_WRITE, 1))
 }
 
 /// Reads a numeric server setting. If `CONFIG` is unavailable, returns the larger of `assumed` and the value in the
 /// startup configuration. The startup value alone is not reliable, since it may have been changed through a renamed
 /// `CONFIG`.
-fn number(ctx: Context<'_>, setting: Number, assumed: u64) -> u64 {
+fn number(ctx: Context<'_>, name: &str, assumed: u64) -> u64 {
     // Holds only numbers, because nothing frees a static when the module is unloaded.
-    static WRITTEN: OnceLock<[Option<u64>; NAMES.len()]> = OnceLock::new();
-    let index = setting as usize;
-    ctx.setting(NAMES[index]).parse().unwrap_or_else(|_| {
+    static WRITTEN: OnceLock<[(&str, Option<u64>); NUMBERS.len()]> = OnceLock::new();
+    ctx.setting(name).parse().unwrap_or_else(|_| {
         let written = WRITTEN.get_or_init(|| {
             let startup = Startup::read(ctx);
-            NAMES.map(|name| startup.value(name)?.parse().ok())
+            NUMBERS.map(|each| (each, startup.value(each).and_then(|text| text.parse().ok())))
         });
-        assumed.max(written[index].unwrap_or(0))
+        let written = written.iter().find(|(each, _)| *each == name);
+        assumed.max(written.and_then(|(_, value)| *value).unwrap_or(0))
     })
 }
 
@@ -75,7 +67,7 @@ fn good_replicas(ctx: Context<'_>) -> Option<u64> {
 
 /// Whether `min-replicas-to-write` is met, or is not in effect.
 pub(super) fn has_needed_replicas(ctx: Context<'_>) -> bool {
-    good_replicas(ctx).is_none_or(|good| good >= number(ctx, Number::ReplicasToWrite, 1))
+    good_replicas(ctx).is_none_or(|good| good >= number(ctx, REPLICAS_TO_WRITE, 1))
 }
 
 /// Whether the settings show that every write is synced to the AOF before its reply, and a restart loads that AOF. With
