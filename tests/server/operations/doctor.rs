@@ -209,6 +209,38 @@ on_every_server! {
         }
     }
 
+    fn without_config_the_quiet_time_still_covers_the_node_timeout(flavour) needs(own_config) {
+        let server = Server::build(flavour)
+            .without_follower()
+            .config("rename-command CONFIG", "hidden")
+            .config("lock.max-ttl", "1000")
+            .config("min-replicas-to-write", "1")
+            .config("cluster-enabled", "yes")
+            .config("cluster-port", &testkit::free_port().to_string())
+            .config("cluster-node-timeout", "900000")
+            .start();
+        let ms = 1_000 + 900_000;
+        assert_eq!(server.info_number("lock", "lock_quiet_ms"), ms + ms / 100 + 2);
+    }
+
+    fn without_config_the_quiet_time_still_waits_for_all_needed_replicas(flavour) needs(replicaof, own_config) {
+        let primary = Server::build(flavour)
+            .without_follower()
+            .config("rename-command CONFIG", "hidden")
+            .config("lock.max-ttl", "1000")
+            .config("min-replicas-to-write", "2")
+            .start();
+        let whole = primary.info_number("lock", "lock_quiet_ms");
+        assert!(whole > 0);
+        let _replica = Server::build(flavour).replica_of(&primary).start();
+        wait_until("the replica to count", || primary.info_number("replication", "min_slaves_good_slaves") == 1);
+        // A countdown would have shown within a whole second.
+        let uptime = || primary.info_number("server", "uptime_in_seconds");
+        let counted_at = uptime();
+        wait_until("a second to pass", || uptime() >= counted_at + 2);
+        assert_eq!(primary.info_number("lock", "lock_quiet_ms"), whole);
+    }
+
     fn the_next_start_is_predicted_on_one_server_and_in_a_cluster(flavour) needs(own_config) {
         for is_cluster in ["no", "yes"] {
             let build = Server::build(flavour).without_follower().config("cluster-enabled", is_cluster);
