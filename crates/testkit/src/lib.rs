@@ -106,7 +106,7 @@ pub use self::{
     set_clock::SetClock,
     silent_resolver::SilentResolver,
     snapshot::{Entry, Snapshot},
-    valgrind::module_errors,
+    valgrind::{is_on as is_under_valgrind, module_errors},
     wait::{deadline, scaled_ms, wait_at_most, wait_for, wait_until},
     wire::certify,
     witness::Witness,

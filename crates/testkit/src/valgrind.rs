@@ -11,7 +11,7 @@ use std::process::Command;
 const SUPPRESSIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/valgrind.supp");
 
 /// Whether servers run under valgrind.
-pub(super) fn is_on() -> bool {
+pub fn is_on() -> bool {
     env::var_os("REDIS_LOCK_VALGRIND").is_some_and(|value| value == "1")
 }
 

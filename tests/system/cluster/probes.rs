@@ -50,6 +50,10 @@ fn renewals_stop(flavour: Flavour, code: &str, refuse: impl Fn(&Server)) {
         holder.wait_until_closed();
     }
     assert_eq!(shards.map(|(node, _)| renewals(node)), counts);
+    // A node refuses to shut down if its final snapshot fails.
+    for (node, _) in shards {
+        assert_eq!(node.call(("CONFIG", "SET", "save", "")), "OK");
+    }
 }
 
 on_every_server! {

@@ -11,13 +11,16 @@ mod resharding;
 
 use std::{env, fs, thread};
 
-use testkit::{Flavour, on_servers, root};
+use testkit::{Flavour, is_under_valgrind, on_servers, root};
 
 use clients::Clients;
 use deployment::{Deployment, Layout, Persistence};
 
-/// The maximum number of deployments that one test runs concurrently. It can be high because they are mostly idle.
-const AT_ONCE: usize = 14;
+/// The maximum number of deployments that one test runs concurrently. They are normally idle most of the time. Under
+/// Valgrind, dozens of servers would starve each other until leases expire.
+fn at_once() -> usize {
+    if is_under_valgrind() { 2 } else { 14 }
+}
 
 /// Lease lengths in milliseconds. Each scenario in `ROWS` names the one that its clients use. `DEFAULT` is the default
 /// lease of the client packages, which the documented table assumes. `SHORT` is for events that block writes for a few
@@ -189,7 +192,7 @@ on_servers! {
         let events: Vec<_> = events.filter(|((row, _), (on, ..))| is_selected(row, *on, flavour)).collect();
         assert!(!events.is_empty(), "REDIS_LOCK_EVENTS selects no row");
         for &persistence in persistences() {
-            for batch in events.chunks(AT_ONCE) {
+            for batch in events.chunks(at_once()) {
                 thread::scope(|scope| {
                     for ((row, expected), event) in batch {
                         let check = move || assert_eq!(cost_of(*event, flavour, persistence), **expected, "{row}");
