@@ -1,7 +1,7 @@
 //! Tests of the state that a server inherits after a failover or restart: locks that may be stale, and an unfinished
 //! quiet time (the period in which it grants no new locks).
 
-use testkit::waiters::{LONG, nobody_waits};
+use testkit::waiters::{LONG, nobody_waits, queue};
 use testkit::{Flavour, Server, on_every_server, wait_until};
 
 /// Starts a server with `appendfsync always` that is ready to grant locks.
@@ -69,6 +69,55 @@ on_every_server! {
         }
         assert!(server.call(other).as_int() > token);
         nobody_waits(&server);
+    }
+
+    /// A client can learn of its grant from a message while its retry is still queued. The retry must not be granted
+    /// after the release, since nobody would use that lock.
+    fn a_release_ends_the_retries_that_were_held_back(flavour) needs(replicaof) {
+        let mut server = start(flavour, LONG);
+        let requests = ["LOCK.ACQUIRE k a 90000", "LOCK.RACQUIRE k a 90000", "LOCK.ACQUIRE k a 90000 SHARED"];
+        let cases = requests.into_iter().flat_map(|request| [(request, false), (request, true)]);
+        for (id, (request, restarts)) in cases.enumerate() {
+            let token = server.call(format!("{request} REQID {id}")).as_int();
+            fail_over(&server);
+            // Like a promoted replica, a restarted server has the lock but no memory of the request.
+            if restarts {
+                server = server.kill().start();
+            }
+            assert_eq!(server.call(format!("{request} REQID {id} QUEUE 60000")), 0);
+            let mut copy = server.raw();
+            copy.send(format!("{request} REQID {id} BLOCK 0"));
+            server.wait_for_blocked(1);
+            let other = format!("LOCK.ACQUIRE k b 90000 REQID {id} QUEUE 60000");
+            assert_eq!(server.call(&other), 0);
+
+            assert_eq!(server.call(format!("LOCK.RELEASE k a TOKEN {token}")), 1);
+            assert_eq!(queue(&server), ["b"], "{request}, restarts: {restarts}");
+            assert_eq!(copy.read().error_code(), Some("ENDED"));
+            assert_eq!(server.call("LOCK.QUIET END"), "OK");
+            assert!(server.call(&other).as_int() > token);
+            assert_eq!(server.call("LOCK.RELEASE k b"), 1);
+            nobody_waits(&server);
+        }
+    }
+
+    fn a_release_keeps_the_other_requests_that_were_held_back(flavour) needs(replicaof) {
+        let server = start(flavour, LONG);
+        let token = server.call("LOCK.RACQUIRE k a 90000 REQID outer").as_int();
+        assert_eq!(server.call("LOCK.RACQUIRE k a 90000 REQID inner"), token);
+        fail_over(&server);
+        let new = "LOCK.RACQUIRE k a 90000 REQID new QUEUE 60000";
+        for request in ["LOCK.RACQUIRE k a 90000 REQID outer QUEUE 60000", new] {
+            assert_eq!(server.call(request), 0);
+        }
+        for waiters in [2, 1] {
+            assert_eq!(server.call("LOCK.RELEASE k a"), 1);
+            assert_eq!(queue(&server).len(), waiters);
+        }
+        assert_eq!(server.call("LOCK.QUIET END"), "OK");
+        assert!(server.call(new).as_int() > token);
+        assert_eq!(server.call("LOCK.RELEASE k a"), 1);
+        assert!(server.call("GET k").is_nil());
     }
 
     fn a_quiet_time_counts_from_when_the_server_has_its_replicas(flavour) needs(replicaof, plaintext) {

@@ -9,7 +9,7 @@ use crate::queue::Client;
 use crate::refusal::Refusal;
 use crate::replays::{Recorded, Subject};
 use crate::rules::{self, Acquire, Acquired, LockState};
-use crate::time::Now;
+use crate::time::{MonotonicMillis, Now};
 
 impl<C: Client> Engine<C> {
     /// Handles a request for one lock: grants it, queues it or refuses it.
@@ -67,6 +67,10 @@ impl<C: Client> Engine<C> {
                 if request.is_over(caller) {
                     return Err(Refusal::Quiet(quiet_ms));
                 }
+                // After a failover or restart, only the key has the id, and `end_held_back` needs it in `replays`.
+                if let Acquired::Repeated(token, _) = decision {
+                    self.note_grant(lock, &asked, token, monotonic);
+                }
                 let arrival = Arrival {
                     rank,
                     is_held_back: !matches!(decision, Acquired::Granted(..)),
@@ -110,12 +114,8 @@ impl<C: Client> Engine<C> {
             Acquired::TooManyHolds => return Err(Refusal::TooManyHolds),
             Acquired::NoTokenLeft => return Err(Refusal::NoTokenLeft),
         };
-        if let Some(id) = asked.request {
-            self.leave_held_back(lock, &asked);
-            let recorded = Recorded::Acquire(token);
-            self.replays
-                .note(lock, owner, Subject::Acquire(id), recorded, monotonic);
-        }
+        self.leave_held_back(lock, &asked);
+        self.note_grant(lock, &asked, token, monotonic);
         if request.watch {
             let lease = (asked.ttl, asked.mode.permits());
             self.watch(lock, owner, token, lease, now, caller);
@@ -156,6 +156,20 @@ impl<C: Client> Engine<C> {
         held.map_or(Ok(()), |token| {
             self.watches.check_watchers(lock, token, caller.client_id())
         })
+    }
+
+    /// Remembers the token of a request that has an id, for [`earlier_grant`](Self::earlier_grant).
+    fn note_grant(
+        &mut self,
+        lock: Lock<'_>,
+        asked: &Acquire<'_>,
+        token: Token,
+        now: MonotonicMillis,
+    ) {
+        if let Some(id) = asked.request {
+            let (request, recorded) = (Subject::Acquire(id), Recorded::Acquire(token));
+            self.replays.note(lock, asked.owner, request, recorded, now);
+        }
     }
 
     /// Looks up the request's id among recent acquires. Returns the token if the original request was granted, or fails

@@ -15,6 +15,7 @@ use crate::keyspace::{Keyspace, LockEvent};
 use crate::lease::Deadline;
 use crate::name::{Lock, LockName, Locks};
 use crate::queue::{Client, Granted, Ticket};
+use crate::record::Owner;
 use crate::refusal::Refusal;
 use crate::replays::Recorded;
 use crate::rules::{self, Acquire, Acquired, Put};
@@ -80,6 +81,30 @@ impl<C: Client> Engine<C> {
             && let Some(client) = waiter.wait_state.into_client()
         {
             client.reply(WaitResult::Queued);
+        }
+    }
+
+    /// Removes the held-back retries of the requests that were granted under `token`. Call it when that hold is
+    /// released. Otherwise they would get the lock again after the quiet time, and nobody would release it.
+    pub(super) fn end_held_back(
+        &mut self,
+        keys: &mut impl Keyspace,
+        lock: Lock<'_>,
+        owner: Owner<'_>,
+        token: Token,
+    ) {
+        if self.waits.held_back.is_empty() {
+            return;
+        }
+        for ticket in self.waits.tickets_of(lock, owner) {
+            if self.waits.held_back.contains(&ticket)
+                && let Some(id) = self.waits.waiter(ticket).and_then(|it| it.request.as_ref())
+                && self.replays.acquire(lock, owner, id.as_request())
+                    == Some(Recorded::Acquire(token))
+                && let Some(waiter) = self.waits.leave(ticket)
+            {
+                refuse(keys, waiter, Refusal::Ended);
+            }
         }
     }
 

@@ -47,12 +47,17 @@ enum Delivered {
     Queued(u32),
     /// The request is a retry that asks for another number of permits than its original holds.
     OtherPermits(u32),
+    /// The request is a retry whose original was released.
+    Ended(u32),
 }
 
 impl Delivered {
     fn id(self) -> u32 {
-        let (Self::Granted(id) | Self::NotGranted(id) | Self::Queued(id) | Self::OtherPermits(id)) =
-            self;
+        let (Self::Granted(id)
+        | Self::NotGranted(id)
+        | Self::Queued(id)
+        | Self::OtherPermits(id)
+        | Self::Ended(id)) = self;
         id
     }
 }
@@ -213,6 +218,7 @@ impl Client for Blocked {
             WaitResult::Refused(Refusal::OtherPermits(_)) => {
                 inbox.told.push(Delivered::OtherPermits(self.id));
             }
+            WaitResult::Refused(Refusal::Ended) => inbox.told.push(Delivered::Ended(self.id)),
             WaitResult::Refused(refusal) => inbox.refused.push((self.id, refusal)),
         }
     }
@@ -632,6 +638,25 @@ impl Model {
         }
     }
 
+    /// Remembers that a grant was released, and removes the retries of its requests that were held back.
+    fn end(&mut self, lock: u8, grant: u32) {
+        self.ended.insert((lock, grant));
+        let is_retry = |waiter: &mut ModelWaiter| {
+            let key = (waiter.params.request).map(|id| (lock, waiter.params.owner, id));
+            waiter.is_held_back
+                && waiter.params.locks == [lock]
+                && key.and_then(|key| self.requests.get(&key)) == Some(&grant)
+        };
+        for waiter in self.waiters.extract_if(.., is_retry) {
+            self.told
+                .push(if waiter.is_kept() && waiter.poll.is_none() {
+                    Delivered::Granted(waiter.id)
+                } else {
+                    Delivered::Ended(waiter.id)
+                });
+        }
+    }
+
     /// Whether [`try_again`](Self::try_again) would succeed.
     fn holds_already(&self, params: &Params) -> bool {
         self.clone().try_again(params, params.ttl)
@@ -926,7 +951,9 @@ impl Pair {
                         holder.holds -= 1;
                     } else {
                         holders.remove(index);
-                        self.model.ended.extend(may_return.then_some((lock, grant)));
+                        if may_return {
+                            self.model.end(lock, grant);
+                        }
                     }
                     self.model.settle(lock);
                     prop_assert_eq!(self.server.release(lock, name, now), Done::Yes);
@@ -1225,6 +1252,25 @@ mod tests {
             ask(WaitKind::GiveUp),
             Op::Pass(12),
             ask(WaitKind::No),
+        ];
+        check(history).unwrap();
+    }
+
+    #[test]
+    fn a_release_ends_the_retries_that_were_held_back() {
+        let ask = |wait_kind| {
+            Op::Ask(Params {
+                request: Some(0),
+                ..params("a", wait_kind)
+            })
+        };
+        let history = [
+            ask(WaitKind::No),
+            Op::Quiet(2),
+            ask(WaitKind::Block(None)),
+            ask(WaitKind::Keep(20, None)),
+            Op::Release(0, 0),
+            Op::Pass(8),
         ];
         check(history).unwrap();
     }

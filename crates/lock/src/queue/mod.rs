@@ -36,7 +36,7 @@ use crate::holders::{Holder, Holders};
 use crate::lease::Deadline;
 use crate::name::{Lock, LockName, Locks};
 use crate::owners::Owners;
-use crate::record::{OwnerBuf, RequestId, RequestIdBuf};
+use crate::record::{Owner, OwnerBuf, RequestId, RequestIdBuf};
 use crate::refusal::Refusal;
 use crate::time::{MonotonicMillis, UnixMicros, UnixMillis};
 use crate::unclaimed::Rank;
@@ -311,6 +311,13 @@ impl<C: Client> WaitTable<C> {
     /// retried since. Only requests that opted in to receiving their grant by Pub/Sub can be orphans.
     pub(crate) fn is_orphan(&self, waiter: &Waiter<C>) -> bool {
         self.orphans.is_closed(waiter.client_id) && waiter.wait_state.grant_channel().is_some()
+    }
+
+    /// The tickets of `owner`'s waiters for `lock`, in order of arrival.
+    pub(crate) fn tickets_of(&self, lock: Lock<'_>, owner: Owner<'_>) -> Vec<Ticket> {
+        self.name(lock)
+            .map(|name| self.owners.at(&owner.into(), &name))
+            .unwrap_or_default()
     }
 
     /// Finds a lock's `QUEUE` waiter by owner and request id.
