@@ -157,6 +157,15 @@ class ClusterWithBoth(Announced):
         for replica in replicas:
             replica.call("CLUSTER", "REPLICATE", name)
         wait_until("the nodes know the replicas", lambda: all_list(3))
+        if self.has_names:
+            # A node lists another by its address until that one has sent its hostname.
+            wait_until(
+                "the nodes know the hostnames",
+                lambda: all(
+                    node.call("CLUSTER", "NODES").count(b",localhost") == len(self.processes)
+                    for node in self.processes
+                ),
+            )
         self.await_replicas()
 
 
