@@ -139,6 +139,14 @@ class WithLockDeclarationsTest {
 
     public static class AddsAConstant extends LocksHost implements ByConstant {}
 
+    public interface RepeatsTwoLocks {
+        @Composed(HOST)
+        @Composed("host:#{#from.path}")
+        Set<String> copy(URI from, URI to);
+    }
+
+    public static class InheritsTwoLocks extends LocksHost implements RepeatsTwoLocks {}
+
     public interface ByHost extends Copier {
         @Override
         @WithLock(HOST)
@@ -199,7 +207,8 @@ class WithLockDeclarationsTest {
                 ReadsAnotherProperty.class,
                 ReadsALongerName.class,
                 UsesAnotherOperator.class,
-                AddsAConstant.class
+                AddsAConstant.class,
+                InheritsTwoLocks.class
             })
     void annotationsOfDifferentLocksAreRefused(Class<?> bean) {
         String message = assertThrows(RuntimeException.class, () -> start(bean)).getMessage();

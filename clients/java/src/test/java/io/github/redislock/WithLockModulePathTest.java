@@ -3,6 +3,7 @@ package io.github.redislock;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
@@ -46,6 +47,8 @@ class WithLockModulePathTest {
                 @WithLock("%1$s") public Object get() { return CurrentLock.tokens().keySet(); }
             }
             """;
+    private static final String SUBCLASS =
+            "package opened; public class Rack extends exported.Shelf {}";
     private static final String APPLICATION =
             """
             package app;
@@ -54,6 +57,8 @@ class WithLockModulePathTest {
             @Import({MemoryServerConfiguration.class,
                     exported.Shelf.class, opened.Shelf.class, injected.Shelf.class, qualified.Shelf.class})
             public class Shop {
+                @Bean public exported.Shelf rack() { return new opened.Rack(); }
+
                 public static void main(String[] arguments) {
                     var context = new AnnotationConfigApplicationContext(Shop.class);
                     for (var bean : context.getBeansOfType(java.util.function.Supplier.class).values()) {
@@ -71,7 +76,32 @@ class WithLockModulePathTest {
     @ValueSource(booleans = {false, true})
     void everyBeanLocksAndHasAClassProxyWhereItsModuleAllowsOne(boolean hasObjenesis)
             throws Exception {
-        String libraries = modulePath();
+        String roots = hasObjenesis ? "ALL-MODULE-PATH,jdk.unsupported" : "ALL-MODULE-PATH";
+        String output = runShop(roots, "");
+
+        boolean isSpring5 = SpringVersion.getVersion().startsWith("5.");
+        assertEquals(
+                List.of(
+                        "interface proxy holds [exported]",
+                        "class proxy holds [opened]",
+                        (hasObjenesis ? "class" : "interface") + " proxy holds [injected]",
+                        (hasObjenesis && isSpring5 ? "class" : "interface")
+                                + " proxy holds [qualified]",
+                        "class proxy holds [exported]"),
+                output.lines().filter(line -> line.contains(" proxy holds ")).toList(),
+                output);
+    }
+
+    @Test
+    void everyBeanKeepsItsInterfaceProxyIfSpringAopIsOnTheClassPath() throws Exception {
+        String output = runShop("ALL-MODULE-PATH,jdk.unsupported", "spring-aop-.*");
+        assertEquals(
+                5,
+                output.lines().filter(line -> line.startsWith("interface proxy holds")).count(),
+                output);
+    }
+
+    private String compileShop(String libraries) throws Exception {
         String classes = folder.resolve("classes").toString();
         runTool(
                 "javac",
@@ -83,27 +113,21 @@ class WithLockModulePathTest {
                 write("module-info.java", MODULE),
                 write("Shop.java", APPLICATION),
                 write("Base.java", BASE),
+                write("Rack.java", SUBCLASS),
                 write("exported/Shelf.java", BEAN.formatted("exported", "")),
                 write("opened/Shelf.java", BEAN.formatted("opened", "")),
                 write("injected/Shelf.java", BEAN.formatted("injected", "RedisLocks locks")),
                 write("qualified/Shelf.java", BEAN.formatted("qualified", "")));
-
-        String roots = hasObjenesis ? "ALL-MODULE-PATH,jdk.unsupported" : "ALL-MODULE-PATH";
-        String output = runShop(classes + File.pathSeparator + libraries, roots);
-
-        boolean isSpring5 = SpringVersion.getVersion().startsWith("5.");
-        assertEquals(
-                List.of(
-                        "interface proxy holds [exported]",
-                        "class proxy holds [opened]",
-                        (hasObjenesis ? "class" : "interface") + " proxy holds [injected]",
-                        (hasObjenesis && isSpring5 ? "class" : "interface")
-                                + " proxy holds [qualified]"),
-                output.lines().filter(line -> line.contains(" proxy holds ")).toList(),
-                output);
+        return classes;
     }
 
-    private String runShop(String modulePath, String roots) throws Exception {
+    /** Puts the libraries that match {@code unnamed} on the class path. */
+    private String runShop(String roots, String unnamed) throws Exception {
+        List<String> modules = libraries();
+        modules.add(compileShop(String.join(File.pathSeparator, modules)));
+        List<String> classPath =
+                modules.stream().filter(jar -> new File(jar).getName().matches(unnamed)).toList();
+        modules.removeAll(classPath);
         Path log = folder.resolve("log");
         String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
         Process shop =
@@ -111,7 +135,9 @@ class WithLockModulePathTest {
                                 java,
                                 "-XX:TieredStopAtLevel=1",
                                 "-p",
-                                modulePath,
+                                String.join(File.pathSeparator, modules),
+                                "-cp",
+                                String.join(File.pathSeparator, classPath),
                                 "--add-modules",
                                 roots,
                                 "-m",
@@ -127,7 +153,7 @@ class WithLockModulePathTest {
         return Files.readString(log);
     }
 
-    private String modulePath() throws Exception {
+    private List<String> libraries() throws Exception {
         Path own =
                 Path.of(WithLock.class.getProtectionDomain().getCodeSource().getLocation().toURI());
         if (Files.isDirectory(own)) {
@@ -142,7 +168,7 @@ class WithLockModulePathTest {
                 jars.add(entry);
             }
         }
-        return String.join(File.pathSeparator, jars);
+        return jars;
     }
 
     private String write(String name, String source) throws Exception {

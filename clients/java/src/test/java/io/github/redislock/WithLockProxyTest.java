@@ -134,6 +134,15 @@ class WithLockProxyTest {
     @EnableAspectJAutoProxy
     static class Aspects {}
 
+    static class ProxiesOnlyControllers extends DefaultAdvisorAutoProxyCreator {
+        private static final long serialVersionUID = 1;
+
+        @Override
+        protected boolean shouldSkip(Class<?> type, String name) {
+            return !name.endsWith("Controller");
+        }
+    }
+
     @Retention(RetentionPolicy.RUNTIME)
     @WithLock("account")
     @interface AccountLock {}
@@ -380,6 +389,12 @@ class WithLockProxyTest {
     void anAspectMayGetItsProxyFromASecondCreator() {
         start(AnAspect.class, Aspects.class, DefaultAdvisorAutoProxyCreator.class);
         assertEquals(Set.of("account"), work());
+    }
+
+    @Test
+    void anAspectIsRefusedIfTheSecondCreatorSkipsItToo() {
+        context.register(AnAspect.class, ProxiesOnlyControllers.class);
+        assertRefused("move the method to another bean", Aspects.class);
     }
 
     @Test

@@ -66,10 +66,11 @@ public final class ClassProxies {
                 requested.add(name);
             }
         }
-        // A @Bean method may return a subclass of its declared type.
+        // A @Bean method may return a subclass of its declared type, also from another package.
         MergedBeanDefinitionPostProcessor recheck =
                 (definition, actual, name) -> {
-                    if (requested.contains(name) && !canSubclass(ClassUtils.getUserClass(actual))) {
+                    Class<?> type = ClassUtils.getUserClass(actual);
+                    if (requested.contains(name) && !(canSubclass(type) && moduleAllows(type))) {
                         beans.getBeanDefinition(name).removeAttribute(CLASS_PROXY);
                     }
                 };
@@ -84,9 +85,9 @@ public final class ClassProxies {
     private static boolean canSubclass(Class<?> type) {
         try {
             return !type.isSealed()
-                    && moduleAllowsSubclass(type)
                     && Arrays.stream(type.getDeclaredConstructors())
-                            .anyMatch(ClassProxies::allowsProxyInstance)
+                            .anyMatch(
+                                    constructor -> !Modifier.isPrivate(constructor.getModifiers()))
                     && Arrays.stream(
                                     ReflectionUtils.getUniqueDeclaredMethods(
                                             type, ReflectionUtils.USER_DECLARED_METHODS))
@@ -99,11 +100,17 @@ public final class ClassProxies {
 
     /**
      * On the module path, spring.core defines the subclass in the bean's package, and spring.aop
-     * calls the bean's methods. An interface proxy needs access only to the interfaces. Only locked
-     * methods count: a program that injects the bean by its class may never call the others.
+     * calls the bean's methods. The subclass implements interfaces of both. An interface proxy
+     * needs access only to the bean's interfaces. Only locked methods count: a program that injects
+     * the bean by its class may never call the others.
      */
-    private static boolean moduleAllowsSubclass(Class<?> type) {
-        return type.getModule().isOpen(type.getPackageName(), ClassUtils.class.getModule())
+    private static boolean moduleAllows(Class<?> type) {
+        Module module = type.getModule();
+        return module.isOpen(type.getPackageName(), ClassUtils.class.getModule())
+                && module.canRead(ClassUtils.class.getModule())
+                && module.canRead(AopProxy.class.getModule())
+                && Arrays.stream(type.getDeclaredConstructors())
+                        .anyMatch(ClassProxies::allowsProxyInstance)
                 && (!CALLS_BY_REFLECTION
                         || LockedMethods.declarations(type).keySet().stream()
                                 .allMatch(ClassProxies::isCallable));

@@ -110,12 +110,11 @@ record Declaration(Object source, boolean isNested, WithLock annotation, List<St
     }
 
     /**
-     * Two types may reach one value in quite different ways. An annotation beside this one, or
-     * nested on an overriding method, more likely asks for a second lock, so it must match more
-     * closely.
+     * Two types may reach one value in quite different ways. An annotation beside this one, or a
+     * nested one, more likely asks for a second lock, so it must match more closely.
      */
     private boolean mayCover(Declaration other) {
-        return other.owner().equals(owner()) || other.isNested && other.overrides(this)
+        return other.owner().equals(owner()) || other.isNested
                 ? covers(other, SimilarKeys::readSameProperties)
                 : covers(other, SimilarKeys::useSameParameters);
     }

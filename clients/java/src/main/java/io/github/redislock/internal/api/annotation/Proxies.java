@@ -38,7 +38,7 @@ public final class Proxies {
         if (locked.isEmpty()) {
             return;
         }
-        if (isInfrastructure(beans, type) && !mayLock(beans.getSingleton(name))) {
+        if (isInfrastructure(beans, name, type) && !mayLock(beans.getSingleton(name))) {
             throw new IllegalStateException(
                     locked.values().iterator().next().name()
                             + ": Spring gives an aspect, an advice or an advisor no proxy: move the"
@@ -79,7 +79,8 @@ public final class Proxies {
                 .filter(method -> !isMock(bean));
     }
 
-    private static boolean isInfrastructure(ConfigurableListableBeanFactory beans, Class<?> type) {
+    private static boolean isInfrastructure(
+            ConfigurableListableBeanFactory beans, String name, Class<?> type) {
         // A scoped proxy is an AopInfrastructureBean too, but its target gets a proxy that locks.
         if (Advised.class.isAssignableFrom(type)) {
             return false;
@@ -88,13 +89,18 @@ public final class Proxies {
                         .anyMatch(each -> each.isAssignableFrom(type))
                 || MergedAnnotations.from(type, SearchStrategy.TYPE_HIERARCHY)
                                 .isPresent("org.aspectj.lang.annotation.Aspect")
-                        && !proxiesAspects(beans);
+                        && isSkippedAspect(beans, name);
     }
 
-    /** Every auto-proxy creator but AspectJ's treats an aspect as an ordinary bean. */
-    private static boolean proxiesAspects(ConfigurableListableBeanFactory beans) {
-        return !Prerequisites.creatorsThatLock(beans)
-                .allMatch(AnnotationAwareAspectJAutoProxyCreator.class::isInstance);
+    /**
+     * AspectJ's auto-proxy creator skips an aspect. A second creator may not, so an aspect that has
+     * yet to be created gets the benefit of the doubt.
+     */
+    private static boolean isSkippedAspect(ConfigurableListableBeanFactory beans, String name) {
+        Stream<?> creators = Prerequisites.creatorsThatLock(beans);
+        return beans.containsSingleton(name) && !beans.isFactoryBean(name)
+                ? creators.anyMatch(AnnotationAwareAspectJAutoProxyCreator.class::isInstance)
+                : creators.allMatch(AnnotationAwareAspectJAutoProxyCreator.class::isInstance);
     }
 
     /**
