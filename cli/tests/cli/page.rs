@@ -11,7 +11,7 @@ on_servers! {
     fn documented_cli_examples_run_with_the_expected_status(flavour) needs(replicaof, own_config) {
         let server = Server::start(flavour);
         let replica = Server::build(flavour).replica_of(&server).start();
-        let token = server.call("LOCK.ACQUIRE order:17 alice 600000").as_int();
+        let token = server.call("LOCK.ACQUIRE lock:order:17 alice 600000").as_int();
         for job in ["backup", "report", "encode"] {
             symlink("/bin/echo", server.dir().join(job)).unwrap();
         }

@@ -47,6 +47,9 @@ on_every_server! {
         let server = Server::start(flavour);
         let mut application = login(&server, "application");
         assert!(application.call("LOCK.ACQUIRE order:1 alice 600000").as_int() > 0);
+        assert!(application.call("LOCK.ACQUIRE lock:order:17 alice 600000").as_int() > 0);
+        assert_eq!(server.call("ACL SETUSER application +lock.racquire"), "OK");
+        assert!(application.call("LOCK.RACQUIRE lock:order:17 alice 600000").as_int() > 0);
         for command in ["DEL order:1", "CLIENT PAUSE 1", "CLIENT UNBLOCK 1", "CLIENT KILL ID 1", "PUBLISH redis-lock:a b"] {
             assert_eq!(application.call(command).error_code(), Some("NOPERM"), "{command}");
         }
