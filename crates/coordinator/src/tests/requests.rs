@@ -13,7 +13,7 @@ use redis::Value;
 /// A `RELOCK` restores a hold in that hold's own mode, even if another node reported a hold in the other mode.
 /// Restoring a writer's hold as a share would let readers in.
 #[test]
-fn missing_hold_is_restored_in_its_own_mode_when_nodes_report_shared_and_exclusive() {
+fn relock_sends_shared_only_for_the_attempt_that_a_node_reported_as_shared() {
     let ttl = Ttl::from_millis(1_000).expect("a ttl");
     for holds in [
         [(1, "shared"), (2, "exclusive")],

@@ -86,7 +86,7 @@ fn proof_is_rejected_if_the_gap_is_as_long_as_the_quiet_time() {
 }
 
 #[test]
-fn majority_does_not_count_for_a_proof_until_5_seconds_after_a_stall() {
+fn proof_is_rejected_for_5_seconds_after_a_stall_even_with_enough_replicas() {
     let (mut failover, mut quiet) = (promoted(), Quiet::default());
     quiet.heartbeat(true, at(0));
     for ms in [3_000, 5_000, 7_000, 7_999] {
@@ -99,7 +99,7 @@ fn majority_does_not_count_for_a_proof_until_5_seconds_after_a_stall() {
 }
 
 #[test]
-fn majority_does_not_count_for_a_proof_while_the_primary_may_be_replaced() {
+fn proof_is_rejected_while_the_primary_may_be_replaced_even_with_enough_replicas() {
     let mut failover = isolated_until(100);
     failover.saw_majority(Quiet::default(), at(100));
     assert_eq!(accept(&mut failover, 100), Err(Rejection::NoMajority));

@@ -1024,7 +1024,7 @@ fn tokens_fail_to_rise_if_not_written_back_to_a_majority() {
 }
 
 #[test]
-fn tokens_fail_to_rise_if_node_ignores_written_back_tokens() {
+fn tokens_fail_to_rise_if_a_faulty_node_ignores_written_back_tokens() {
     let scripts = [RELEASES, ONCE];
     let late = 2;
     let right = Setup {
