@@ -152,3 +152,9 @@ fn only_a_gap_of_over_2_seconds_between_reviews_is_a_stall() {
         assert_eq!(review(&mut promoted(), ms, Some(0)), expected);
     }
 }
+
+#[test]
+fn restarted_primary_trusts_its_aof_unless_it_needs_replicas_outside_a_cluster() {
+    assert!(trusts_own_file(0, false) && trusts_own_file(0, true) && trusts_own_file(1, true));
+    assert!(!trusts_own_file(1, false));
+}
