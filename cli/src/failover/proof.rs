@@ -26,7 +26,7 @@ pub(super) fn check(
 ) -> Result<()> {
     for address in candidates {
         let mut new = shard.server_at(address);
-        if has_no_quiet_time(&mut new)? {
+        if starts_without_quiet_time(&mut new)? {
             continue;
         }
         if let Some(obstacle) = obstacle(&mut shard.old, &mut new, is_cluster)? {
@@ -42,9 +42,17 @@ pub(super) fn check(
     Ok(())
 }
 
-fn has_no_quiet_time(server: &mut Server) -> Result<bool> {
-    let settings = server.send(("CONFIG", "GET", MAX_TTL))?;
-    Ok(text_field(&settings, MAX_TTL).as_deref() == Some("0"))
+/// Whether `candidate` needs no proof. `LOCK.DOCTOR SETTINGS` also answers where `CONFIG` is disabled.
+fn starts_without_quiet_time(candidate: &mut Server) -> Result<bool> {
+    let mut settings = candidate.send(("CONFIG", "GET", MAX_TTL))?;
+    if error(&settings).is_some() {
+        settings = candidate.send(("LOCK.DOCTOR", "SETTINGS"))?;
+    }
+    Ok(lacks_max_ttl(&settings))
+}
+
+fn lacks_max_ttl(settings: &Value) -> bool {
+    text_field(settings, MAX_TTL).as_deref() == Some("0")
 }
 
 /// Looks for a reason why `old` could not issue a `LOCK.QUIET PROOF`, or why `new` would not accept it. Returns the
@@ -63,7 +71,7 @@ fn obstacle(old: &mut Server, new: &mut Server, is_cluster: bool) -> Result<Opti
             return Ok(Some(lack));
         }
     }
-    if has_no_quiet_time(old)? {
+    if lacks_max_ttl(&old.send(("CONFIG", "GET", MAX_TTL))?) {
         return Ok(Some(Failure::failed(format!(
             "{} has no {MAX_TTL}, and so no proof: set it there too",
             old.node

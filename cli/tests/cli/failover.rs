@@ -102,6 +102,17 @@ on_servers! {
         assert_eq!([&old, &new, &other].map(saved_primary), [Some(new.port()), None, Some(new.port())]);
     }
 
+    fn failover_without_config_expects_a_quiet_time_only_with_max_ttl(flavour) needs(replicaof, own_config) {
+        let build = || Server::build(flavour).without_follower().config("rename-command CONFIG", "");
+        let old = build().without_module().start();
+        let strict = build().config("lock.max-ttl", "600000").replica_of(&old).start();
+        let best_effort = build().replica_of(&old).start();
+        let to = |new: &Server| redis_lock(&old, &format!("failover --no-rewrite --to {}", address(new)));
+        to(&strict).fails(1, "--accept-quiet-time");
+        to(&best_effort).succeeds();
+        assert!(best_effort.call("LOCK.ACQUIRE a alice 600000").as_int() > 0);
+    }
+
     fn stop_hook_does_not_fail_over_without_sentinel_or_cluster(flavour) needs(replicaof, own_config) {
         let servers = protected(flavour);
         let before = state(&servers);
