@@ -103,6 +103,7 @@ def cases():
         (levels.remove_shard_leaves_the_last_replica, redis),
         (levels.remove_shard_works_without_replicas, redis),
         (set_up.doctor_warns_of_a_relative_dir, redis),
+        (set_up.doctor_warns_of_a_missing_dir_without_a_configuration_file, redis),
         (spread.crowded_host, redis),
         (script_guards.wrong_nodes_of_a_cluster, redis),
         (script_guards.wrong_nodes_of_a_cluster, valkey),

@@ -4,11 +4,12 @@ import contextlib
 import os
 import re
 import shutil
+import subprocess
 
 from host_shell import HostShell
 from support import configure, has_data, store_data
 
-from testkit import MODULE, ReplyError, free_port, temporary, wait_until
+from testkit import MODULE, ReplyError, Server, free_port, temporary, wait_until
 from testkit.client import Client
 from testkit.deployments import DURABLE, Installed
 
@@ -301,6 +302,22 @@ def doctor_warns_of_a_relative_dir(options, flavour):
             output = shell.follow("setup.md", "redis-lock doctor")
             assert "keeps one holder. " in output, output
             assert "absolute dir" not in output, output
+
+
+def doctor_warns_of_a_missing_dir_without_a_configuration_file(options, flavour):
+    durable = ("--appendonly", "yes", "--appendfsync", "always", "--set-proc-title", "no")
+    with temporary(Server, *durable, flavour=flavour) as server:
+        store_data(server)
+        doctor = [options.program, "doctor", "--url", f"redis://127.0.0.1:{server.port}"]
+        output = subprocess.run(doctor, capture_output=True, text=True, check=False).stdout
+        assert "provided that the server restarts with the same dir" in output, output
+        server.settings += ("--dir", re.search(r"add that option with (.*)\.", output)[1])
+        server.crash()
+        server.start_again()
+        assert has_data(server)
+        output = subprocess.run(doctor, capture_output=True, text=True, check=False).stdout
+        assert "keeps one holder. " in output, output
+        assert "absolute dir" not in output, output
 
 
 def unsaved_role(options, flavour):

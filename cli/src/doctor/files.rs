@@ -10,11 +10,15 @@ use crate::host::{Process, Unit};
 use crate::text::shown;
 
 /// The first words of the warning about a relative `dir`.
-pub(super) const RELATIVE_DIR: &str = "The configuration file has no absolute dir";
+pub(super) const RELATIVE_DIR: &str = "The configuration has no absolute dir";
 
-pub(super) fn examine(config: &Config, node: &Node, info: &Info, report: &mut Report) {
+pub(super) fn examine(node: &Node, info: &Info, report: &mut Report) {
+    let config = Config::of(node, info);
+    report
+        .warnings
+        .extend(relative_dir(config.as_ref(), node, info));
+    let Some(config) = &config else { return };
     report.warnings.extend(ignored_password(config));
-    report.warnings.extend(relative_dir(config, node, info));
     if info.field("aof_enabled") == "0"
         && let Some(path) = config.append_only_file()
     {
@@ -26,29 +30,46 @@ pub(super) fn examine(config: &Config, node: &Node, info: &Info, report: &mut Re
     }
 }
 
-/// Returns a warning if the server's data files depend on the folder in which somebody starts it.
-fn relative_dir(config: &Config, node: &Node, info: &Info) -> Option<String> {
+/// Returns a warning if the server's data files depend on the folder in which somebody starts it. `config` is `None`
+/// for a server without a configuration file.
+fn relative_dir(config: Option<&Config>, node: &Node, info: &Info) -> Option<String> {
+    let process = Process::of(node, info)?;
+    let saves_data = info.has_aof() || config.is_some_and(Config::has_snapshots);
+    if !saves_data || config.is_some_and(may_have_absolute_dir) || shows_absolute_dir(&process) {
+        return None;
+    }
+    // systemd always starts a service in the same folder.
+    if Unit::of(&process, config.map(|config| config.path.as_path())).is_some() {
+        return None;
+    }
+    let remedy = match config {
+        Some(config) => format!(
+            "make dir {} the only such line in {}",
+            quote(config.dir.as_os_str().as_encoded_bytes()),
+            shown(&config.path)
+        ),
+        None => format!("add that option with {}", shown(&process.dir()?)),
+    };
+    Some(format!(
+        "{RELATIVE_DIR}, so a start from another folder finds neither the data nor the locks. Unless the command line \
+         has an absolute --dir, {remedy}."
+    ))
+}
+
+fn may_have_absolute_dir(config: &Config) -> bool {
     // `Config::of` adds the running server's directory to the command line, so only the files count.
     let lines = config
         .all("dir")
         .filter(|line| line.origin != Origin::CommandLine);
-    let is_absolute = lines
-        .flat_map(|line| &line.values)
-        .any(|word| word.path().is_absolute());
-    let saves_data = info.field("aof_enabled") == "1" || config.has_snapshots();
-    if is_absolute || !saves_data || !config.faults.is_empty() {
-        return None;
-    }
-    // systemd always starts a service in the same folder.
-    let process = Process::of(node, info)?;
-    Unit::of(&process, Some(&config.path)).is_none().then(|| {
-        format!(
-            "{RELATIVE_DIR}, so a start from another folder finds neither the data nor the locks. Unless the command \
-             line has an absolute --dir, make dir {} the only such line in {}.",
-            quote(config.dir.as_os_str().as_encoded_bytes()),
-            shown(&config.path)
-        )
-    })
+    let mut values = lines.flat_map(|line| &line.values);
+    !config.faults.is_empty() || values.any(|word| word.path().is_absolute())
+}
+
+/// Whether the command line has an absolute `--dir`. The process title hides it, unless `set-proc-title` is off.
+fn shows_absolute_dir(process: &Process) -> bool {
+    let arguments = process.arguments();
+    let mut pairs = arguments.windows(2);
+    pairs.any(|pair| pair[0] == "--dir" && pair[1].starts_with('/'))
 }
 
 /// Returns a warning if the server would ignore `requirepass` at its next start. `CONFIG REWRITE` adds a `user default`

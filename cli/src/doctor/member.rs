@@ -2,7 +2,6 @@
 
 use super::report::{HEALTHY, NextStart, Report};
 use super::{append_only, files};
-use crate::config::Config;
 use crate::connect::Node;
 use crate::deployment::discovery::{Known, Link};
 use crate::deployment::wording::{self, Topic};
@@ -120,10 +119,8 @@ impl Member {
         if let Some(info) = member.info.as_ref().filter(|info| info.has_aof()) {
             append_only::examine(&mut member.server, info, &mut member.report);
         }
-        if let Some(info) = &member.info
-            && let Some(config) = Config::of(&member.server.node, info)
-        {
-            files::examine(&config, &member.server.node, info, &mut member.report);
+        if let Some(info) = &member.info {
+            files::examine(&member.server.node, info, &mut member.report);
         }
         member
     }
