@@ -99,12 +99,22 @@ class Operator:
         (old,) = filter(is_primary, shard)
         for server in sorted(shard, key=lambda server: server is old):
             if server is old and self.is_supervised:
+                self.await_cluster_bus()
                 fail_over(old)
             change(server)
             for replica in shard:
                 if not is_primary(replica):
                     replica.wait_until_synced()
         return old
+
+    def await_cluster_bus(self):
+        """A primary drops its vote for a restarted replica until it has reconnected to it."""
+        if isinstance(self.deployment, Sharded):
+            nodes = [node for shard in self.shards for node in shard]
+            wait_until(
+                "all nodes are connected",
+                lambda: all(b"disconnected" not in node.call("CLUSTER", "NODES") for node in nodes),
+            )
 
     def hand_back(self, old, options=""):
         """The page says to repeat a failover that has timed out."""
