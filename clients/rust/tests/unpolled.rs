@@ -190,3 +190,20 @@ async fn waiters_on_a_quorum_pass_those_that_are_not_polled() -> Outcome {
     }
     Ok(())
 }
+
+/// A task would poll a wrapped connection without the caller's task-local values, and would time
+/// out a write whose reply arrives before the caller looks for it.
+#[tokio::test]
+async fn slow_guarded_write_is_left_to_its_caller_in_an_idle_process() -> Outcome {
+    let server = Server::start();
+    let locks = connect(&server).await?;
+    let guard = Lock::new("k").acquire(&locks).await?;
+    let write = redis::Cmd::incr("n", 1);
+    server.call::<()>(&["CLIENT", "PAUSE", "60000", "WRITE"]);
+    let call = start(guard.guarded::<u8>(&write));
+    // This is longer than the timeout of an attempt.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    server.call::<()>(&["CLIENT", "UNPAUSE"]);
+    assert_eq!(call.await?, 1);
+    Ok(())
+}

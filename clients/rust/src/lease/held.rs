@@ -225,7 +225,7 @@ impl Lease {
     pub(crate) async fn renew_now(self: &Arc<Self>, renewal: Renewal) -> Result<(), Error> {
         let lease = self.clone();
         let work = async move { Ok(lease.while_held(lease.renew(renewal)).await??) };
-        with_backup(Duration::ZERO, None, work.boxed()).await
+        with_backup(Some(Duration::ZERO), None, work.boxed()).await
     }
 
     /// Renews the lease, and retries transient errors. A `Due` renewal has no caller to which it
@@ -374,8 +374,17 @@ impl Lease {
         };
         let command = self.holder.guard(self.token, command);
         let place = self.writes.get_or_init(Arc::default).next_place();
+        // A write that can be in nobody's way gets no backup task, which would poll the connection
+        // without the caller's task-local values.
+        let inline = (self.admitting.try_lock().ok())
+            .and_then(|_admitting| transport.admit_inline(&self.holder.key, Lane::Release));
+        let delay = inline.is_none().then_some(BACKUP_DELAY);
         let (lease, transport) = (self.clone(), transport.clone());
         let work = async move {
+            if let Some(permit) = inline {
+                lease.check()?;
+                return Ok(transport.send(permit, &command).await);
+            }
             let mut admission = pin!(
                 join(
                     lease.admitting.lock(),
@@ -390,7 +399,7 @@ impl Lease {
             };
             Ok::<_, Error>(transport.send(permit, &command).await)
         };
-        match with_backup(BACKUP_DELAY, Some(place), work.boxed()).await? {
+        match with_backup(delay, Some(place), work.boxed()).await? {
             Err(error) if error.code() == Some("NOTHELD") => {
                 self.deny();
                 Err(Error::Lost)

@@ -27,13 +27,13 @@ use super::{locked, share_woken_task};
 /// delay another. Most requests finish sooner, which saves the cost of the task.
 pub(crate) const BACKUP_DELAY: Duration = Duration::from_millis(5);
 
-/// Runs `work`, and starts its backup task after `delay`. Work with a `place` is polled in the order
-/// of that sequence.
+/// Runs `work`, and starts its backup task after `delay`, if there is one. Work with a `place` is
+/// polled in the order of that sequence.
 ///
 /// Dropping this future drops `work` before it returns. Aborting the task would not be enough:
 /// another thread could still be sending a request, which could then follow its own withdrawal.
 pub(crate) async fn with_backup<T: Send + 'static>(
-    delay: Duration,
+    delay: Option<Duration>,
     place: Option<Place>,
     work: BoxFuture<'static, T>,
 ) -> T {
@@ -47,7 +47,8 @@ pub(crate) async fn with_backup<T: Send + 'static>(
         has_task: AtomicBool::new(false),
     }));
     let job = &owner.0;
-    let (mut timer, mut is_first_poll) = (pin!(unconstrained(sleep(delay))), true);
+    let mut timer = pin!(unconstrained(sleep(delay.unwrap_or_default())));
+    let mut is_first_poll = true;
     poll_fn(|context| {
         let was_woken = job.caller.take().is_none();
         job.caller.register(context.waker());
@@ -55,14 +56,16 @@ pub(crate) async fn with_backup<T: Send + 'static>(
         if let Some(outcome) = locked(&job.outcome).take() {
             return Poll::Ready(outcome);
         }
-        if std::mem::take(&mut is_first_poll) {
+        let was_first_poll = std::mem::take(&mut is_first_poll);
+        if was_first_poll && let Some(delay) = delay {
             let starter = Waker::from(Arc::new(TaskStarter(job.clone())));
             let context = &mut Context::from_waker(&starter);
             if delay.is_zero() || timer.as_mut().poll(context).is_ready() {
                 starter.wake();
             }
         }
-        if was_woken && job.has_task.load(Ordering::Relaxed) {
+        let is_slow = job.has_task.load(Ordering::Relaxed) || (delay.is_none() && !was_first_poll);
+        if was_woken && is_slow {
             // The caller may be blocking the worker on which it has woken the connection's task.
             share_woken_task(&job.runtime);
         }
@@ -193,7 +196,7 @@ mod tests {
         place: Option<Place>,
         work: impl Future<Output = T> + Send + 'static,
     ) -> BoxFuture<'static, T> {
-        let mut call = with_backup(delay, place, work.boxed()).boxed();
+        let mut call = with_backup(Some(delay), place, work.boxed()).boxed();
         assert!((&mut call).now_or_never().is_none());
         call
     }
@@ -229,7 +232,7 @@ mod tests {
         let place = || Some(sequence.next_place());
         let failing = start(PATIENCE, place(), gate.map(Result::unwrap));
         drop(sender);
-        with_backup(PATIENCE, place(), async {}.boxed()).await;
+        with_backup(None, place(), async {}.boxed()).await;
         assert!(tokio::spawn(failing).await.unwrap_err().is_panic());
     }
 
@@ -241,7 +244,7 @@ mod tests {
         let _other = start(3 * PATIENCE, Some(sequence.next_place()), gate.map(spawn));
         drop(sender);
         let poller = tokio::spawn(async move {
-            with_backup(PATIENCE, Some(sequence.next_place()), async {}.boxed()).await;
+            with_backup(None, Some(sequence.next_place()), async {}.boxed()).await;
             has_run.recv_timeout(PATIENCE)
         });
         poller.await.unwrap().unwrap();

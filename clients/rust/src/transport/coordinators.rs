@@ -155,7 +155,7 @@ impl Coordinators {
     pub(crate) async fn probe(self: &Arc<Self>, index: usize, command: Cmd) -> RedisResult<Value> {
         let coordinators = self.clone();
         let work = async move { coordinators.probe_in_turn(index, &command).await };
-        with_backup(BACKUP_DELAY, None, Box::pin(work)).await
+        with_backup(Some(BACKUP_DELAY), None, Box::pin(work)).await
     }
 
     async fn probe_in_turn(&self, index: usize, command: &Cmd) -> RedisResult<Value> {

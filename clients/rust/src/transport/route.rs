@@ -207,7 +207,7 @@ impl Route {
             slot.send(&command()).await
         }
         .boxed();
-        with_backup(BACKUP_DELAY, None, work).await
+        with_backup(Some(BACKUP_DELAY), None, work).await
     }
 
     /// Sends a request, and retries transient errors until `limit` is over.

@@ -40,7 +40,7 @@ fn capacity(lane: Lane) -> usize {
     }
 }
 
-/// The most requests that may be sent without `with_backup`, over all lanes. A connection of
+/// The most requests that may be sent without a backup task, over all lanes. A connection of
 /// redis-rs has a channel of 50 requests, and a future that waits for room in it keeps that room
 /// until it is polled again.
 const MAX_INLINE: usize = 32;
@@ -110,9 +110,9 @@ impl Transport {
         }
     }
 
-    /// Admits a request that is sent without `with_backup`, unless the lane is half full. The other
+    /// Admits a request that is sent without a backup task, unless the lane is half full. The other
     /// half stays available however many of those requests are never polled again.
-    pub(super) fn admit_inline(&self, key: &str, lane: Lane) -> Option<Permit> {
+    pub(crate) fn admit_inline(&self, key: &str, lane: Lane) -> Option<Permit> {
         let inline = self.inline.clone().try_acquire_owned().ok()?;
         let (server, room) = self.room(key, lane);
         if room.available_permits() <= capacity(lane) / 2 {
