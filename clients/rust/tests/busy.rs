@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use futures_util::future::join;
-use redis_lock_client::{Lock, LockGuard, Locks};
+use redis_lock_client::{Error, Lock, LockGuard, Locks};
 use server::Server;
 use tokio::runtime::{Builder, Runtime};
 
@@ -171,4 +171,16 @@ async fn guarded_write_precedes_a_later_command_while_other_locks_write() {
     for writer in writers {
         writer.await.unwrap();
     }
+}
+
+#[test]
+fn a_guard_reports_its_loss_without_a_runtime() {
+    let server = Server::start();
+    let acquire = async { Lock::new("k").acquire(&connect(&server).await).await };
+    let lock = runtime().block_on(acquire).unwrap();
+    let write = foreign_block_on(lock.guarded::<()>(&redis::Cmd::incr("n", 1)));
+    assert!(matches!(write, Err(Error::Lost)));
+    let extension = foreign_block_on(lock.extend(Duration::from_secs(60)));
+    assert!(matches!(extension, Err(Error::Lost)));
+    assert!(matches!(foreign_block_on(lock.export()), Err(Error::Lost)));
 }

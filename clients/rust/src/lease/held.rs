@@ -223,6 +223,8 @@ impl Lease {
     /// Renews the lease for a caller. The backup task starts at once, because a future that is not
     /// polled would keep `turn` from the regular renewals.
     pub(crate) async fn renew_now(self: &Arc<Self>, renewal: Renewal) -> Result<(), Error> {
+        // `with_backup` needs a runtime, and the lock may be lost because its runtime has ended.
+        self.check()?;
         let lease = self.clone();
         let work = async move { Ok(lease.while_held(lease.renew(renewal)).await??) };
         with_backup(Some(Duration::ZERO), None, work.boxed()).await
@@ -372,6 +374,8 @@ impl Lease {
                 "a quorum cannot guard a write: check the token where the data is stored",
             ));
         };
+        // As in `renew_now`, a lost lock needs no runtime.
+        self.check()?;
         let command = self.holder.guard(self.token, command);
         let place = self.writes.get_or_init(Arc::default).next_place();
         // A write that can be in nobody's way gets no backup task, which would poll the connection
