@@ -132,6 +132,13 @@ class WithLockDeclarationsTest {
         }
     }
 
+    public interface WithFallback {
+        @WithLock("host:#{#from.host ?: #target.host}")
+        Set<String> copy(URI from, URI target);
+    }
+
+    public static class FallsBackToARenamedParameter extends LocksHost implements WithFallback {}
+
     public interface ByConstant {
         @WithLock("host:#{'all'}")
         Set<String> copy(URI from, URI to);
@@ -192,6 +199,7 @@ class WithLockDeclarationsTest {
             classes = {
                 MayRenameTheParameter.class,
                 CallsTheGetter.class,
+                FallsBackToARenamedParameter.class,
                 ImplementsBoth.class,
                 ExtendsAndImplements.class
             })

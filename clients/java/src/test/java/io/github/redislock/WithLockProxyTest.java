@@ -398,6 +398,12 @@ class WithLockProxyTest {
     }
 
     @Test
+    void aLazyAspectGetsAWarningBesideASecondCreator() {
+        context.registerBean(AnAspect.class, definition -> definition.setLazyInit(true));
+        assertWarns("move the method to another bean", Aspects.class, ProxiesOnlyControllers.class);
+    }
+
+    @Test
     void aLazyAspectMayGetItsProxyFromASecondCreator() {
         context.registerBean(AnAspect.class, definition -> definition.setLazyInit(true));
         start(Aspects.class, DefaultAdvisorAutoProxyCreator.class);

@@ -25,11 +25,17 @@ import java.util.stream.Stream;
  * @param isNested whether it is in another annotation's attribute, as a repeated one is. It then
  *     takes no lock
  * @param keys the annotation's keys, as written or normalized
+ * @param renames whether a key has another name for a parameter than the implementation has
  */
-record Declaration(Object source, boolean isNested, WithLock annotation, List<String> keys) {
+record Declaration(
+        Object source, boolean isNested, WithLock annotation, List<String> keys, boolean renames) {
     private static final String CONFLICT =
             "it has several or nested lock annotations, and only one can apply: list all keys in"
                     + " one annotation, as in @WithLock({\"a\", \"b\"})";
+
+    private Declaration(Object source, boolean isNested, WithLock annotation) {
+        this(source, isNested, annotation, List.of(annotation.value()), false);
+    }
 
     /** Returns the declarations on a method or a class and on those above it, the nearest first. */
     static List<Declaration> on(AnnotatedElement element) {
@@ -47,8 +53,7 @@ record Declaration(Object source, boolean isNested, WithLock annotation, List<St
     private static Stream<Declaration> within(MergedAnnotation<?> found) {
         if (WithLock.class.equals(found.getType())) {
             WithLock lock = (WithLock) found.synthesize();
-            return Stream.of(
-                    new Declaration(found.getSource(), false, lock, List.of(lock.value())));
+            return Stream.of(new Declaration(found.getSource(), false, lock));
         }
         return Arrays.stream(found.getType().getDeclaredMethods())
                 .filter(attribute -> isLockType(attribute.getReturnType()))
@@ -57,17 +62,21 @@ record Declaration(Object source, boolean isNested, WithLock annotation, List<St
                 .map(nested -> ((MergedAnnotation<?>) nested).synthesize())
                 .flatMap(nested -> MergedAnnotations.from(nested).stream())
                 .flatMap(Declaration::within)
-                .map(
-                        inner ->
-                                new Declaration(
-                                        found.getSource(), true, inner.annotation, inner.keys));
+                .map(inner -> new Declaration(found.getSource(), true, inner.annotation));
     }
 
     /** Gives equivalent keys of a method the same spelling, as far as that can be known. */
     Declaration normalized(Method implementation, UnaryOperator<String> properties) {
-        UnaryOperator<String> normalize =
-                key -> KeyTemplate.normalize(key, (Method) source, implementation, properties);
-        return new Declaration(source, isNested, annotation, keys.stream().map(normalize).toList());
+        List<String> normal = keysAsOn((Method) source, implementation, properties);
+        boolean differs = !normal.equals(keysAsOn(implementation, implementation, properties));
+        return new Declaration(source, isNested, annotation, normal, differs);
+    }
+
+    private List<String> keysAsOn(
+            Method annotated, Method implementation, UnaryOperator<String> properties) {
+        return keys.stream()
+                .map(key -> KeyTemplate.normalize(key, annotated, implementation, properties))
+                .toList();
     }
 
     /**
@@ -116,7 +125,8 @@ record Declaration(Object source, boolean isNested, WithLock annotation, List<St
     private boolean mayCover(Declaration other) {
         return other.owner().equals(owner()) || other.isNested
                 ? covers(other, SimilarKeys::readSameProperties)
-                : covers(other, SimilarKeys::useSameParameters);
+                : covers(other, SimilarKeys::useSameParameters)
+                        || other.renames && covers(other, SimilarKeys::addsParameters);
     }
 
     /** Returns whether holding this lock gives all the protection that the other one asks for. */

@@ -38,11 +38,8 @@ public final class Proxies {
         if (locked.isEmpty()) {
             return;
         }
-        if (isInfrastructure(beans, name, type) && !mayLock(beans.getSingleton(name))) {
-            throw new IllegalStateException(
-                    locked.values().iterator().next().name()
-                            + ": Spring gives an aspect, an advice or an advisor no proxy: move the"
-                            + " method to another bean");
+        if (isInfrastructure(beans, type) && !mayLock(beans.getSingleton(name))) {
+            reportInfrastructure(beans, name, type, locked.values().iterator().next());
         }
         if (beans.containsBeanDefinition(name)) {
             LifecycleMethods.warnIfConfigured(beans.getMergedBeanDefinition(name), type, locked);
@@ -79,28 +76,41 @@ public final class Proxies {
                 .filter(method -> !isMock(bean));
     }
 
-    private static boolean isInfrastructure(
-            ConfigurableListableBeanFactory beans, String name, Class<?> type) {
+    private static boolean isInfrastructure(ConfigurableListableBeanFactory beans, Class<?> type) {
         // A scoped proxy is an AopInfrastructureBean too, but its target gets a proxy that locks.
         if (Advised.class.isAssignableFrom(type)) {
             return false;
         }
-        return Stream.of(Advice.class, Advisor.class, Pointcut.class, AopInfrastructureBean.class)
-                        .anyMatch(each -> each.isAssignableFrom(type))
+        return isSkippedByAllCreators(type)
                 || MergedAnnotations.from(type, SearchStrategy.TYPE_HIERARCHY)
                                 .isPresent("org.aspectj.lang.annotation.Aspect")
-                        && isSkippedAspect(beans, name);
+                        && Prerequisites.creatorsThatLock(beans).anyMatch(Proxies::skipsAspects);
     }
 
     /**
-     * AspectJ's auto-proxy creator skips an aspect. A second creator may not, so an aspect that has
-     * yet to be created gets the benefit of the doubt.
+     * A second auto-proxy creator may give an aspect its proxy, so an aspect that has yet to be
+     * created causes only a warning.
      */
-    private static boolean isSkippedAspect(ConfigurableListableBeanFactory beans, String name) {
-        Stream<?> creators = Prerequisites.creatorsThatLock(beans);
-        return beans.containsSingleton(name) && !beans.isFactoryBean(name)
-                ? creators.anyMatch(AnnotationAwareAspectJAutoProxyCreator.class::isInstance)
-                : creators.allMatch(AnnotationAwareAspectJAutoProxyCreator.class::isInstance);
+    private static void reportInfrastructure(
+            ConfigurableListableBeanFactory beans, String name, Class<?> type, LockedMethod method) {
+        String fault =
+                "Spring gives an aspect, an advice or an advisor no proxy: move the method to"
+                        + " another bean";
+        if (isSkippedByAllCreators(type)
+                || beans.containsSingleton(name) && !beans.isFactoryBean(name)
+                || Prerequisites.creatorsThatLock(beans).allMatch(Proxies::skipsAspects)) {
+            throw new IllegalStateException(method.name() + ": " + fault);
+        }
+        Log.warnNow(method.name(), "unless your second auto-proxy creator does, " + fault);
+    }
+
+    private static boolean isSkippedByAllCreators(Class<?> type) {
+        return Stream.of(Advice.class, Advisor.class, Pointcut.class, AopInfrastructureBean.class)
+                .anyMatch(each -> each.isAssignableFrom(type));
+    }
+
+    private static boolean skipsAspects(Object creator) {
+        return creator instanceof AnnotationAwareAspectJAutoProxyCreator;
     }
 
     /**
