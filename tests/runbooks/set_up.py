@@ -304,20 +304,37 @@ def doctor_warns_of_a_relative_dir(options, flavour):
             assert "absolute dir" not in output, output
 
 
+class StartedByHand(Server):
+    files = ()
+
+    def _arguments(self):
+        return [*self.files, *super()._arguments()]
+
+
 def doctor_warns_of_a_missing_dir_without_a_configuration_file(options, flavour):
-    durable = ("--appendonly", "yes", "--appendfsync", "always", "--set-proc-title", "no")
-    with temporary(Server, *durable, flavour=flavour) as server:
-        store_data(server)
-        doctor = [options.program, "doctor", "--url", f"redis://127.0.0.1:{server.port}"]
-        output = subprocess.run(doctor, capture_output=True, text=True, check=False).stdout
-        assert "provided that the server restarts with the same dir" in output, output
-        server.settings += ("--dir", re.search(r"add that option with (.*)\.", output)[1])
+    def doctor(server):
+        command = [options.program, "doctor", "--url", f"redis://127.0.0.1:{server.port}"]
+        return subprocess.run(command, capture_output=True, text=True, check=False).stdout
+
+    def assert_content_after_a_crash(server):
         server.crash()
         server.start_again()
         assert has_data(server)
-        output = subprocess.run(doctor, capture_output=True, text=True, check=False).stdout
+        output = doctor(server)
         assert "keeps one holder. " in output, output
         assert "absolute dir" not in output, output
+
+    durable = ("--appendonly", "yes", "--appendfsync", "always")
+    with temporary(StartedByHand, *durable, flavour=flavour) as server:
+        store_data(server)
+        output = doctor(server)
+        assert "provided that the server restarts with the same dir" in output, output
+        file_of(server).write_text(re.search(r"has the line (dir .*)\.", output)[1])
+        server.files = [file_of(server)]
+        assert_content_after_a_crash(server)
+        server.files = []
+        server.settings += ("--dir", server.home, "--set-proc-title", "no")
+        assert_content_after_a_crash(server)
 
 
 def unsaved_role(options, flavour):

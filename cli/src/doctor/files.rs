@@ -48,7 +48,10 @@ fn relative_dir(config: Option<&Config>, node: &Node, info: &Info) -> Option<Str
             quote(config.dir.as_os_str().as_encoded_bytes()),
             shown(&config.path)
         ),
-        None => format!("add that option with {}", shown(&process.dir()?)),
+        None => format!(
+            "start the server with a configuration file that has the line dir {}",
+            quote(process.dir()?.as_os_str().as_encoded_bytes())
+        ),
     };
     Some(format!(
         "{RELATIVE_DIR}, so a start from another folder finds neither the data nor the locks. Unless the command line \
