@@ -186,7 +186,7 @@ on_every_server! {
         assert_eq!(server.call("GET unsaved"), Reply::NilBulk);
     }
 
-    fn test_server_built_with_dir_of_loads_the_stopped_servers_data(flavour) needs(databases) {
+    fn server_started_in_a_stopped_servers_directory_loads_its_data(flavour) needs(databases) {
         let server = bare(flavour);
         server.call("SET k v");
         let stopped = server.shutdown();

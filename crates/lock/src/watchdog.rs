@@ -612,7 +612,7 @@ mod tests {
     }
 
     #[test]
-    fn user_can_watch_500_leases_of_1000_permits_and_regains_that_quota_on_disconnect() {
+    fn renewal_limit_admits_500_leases_with_1000_permits_each_and_is_freed_on_disconnect() {
         let mut table = table(10_000);
         let (user, client) = (Users::default().named(b"u"), ClientId(1));
         let permits = Permits::new(1_000).expect("in range");
