@@ -92,7 +92,10 @@ public final class Proxies {
      * created causes only a warning.
      */
     private static void reportInfrastructure(
-            ConfigurableListableBeanFactory beans, String name, Class<?> type, LockedMethod method) {
+            ConfigurableListableBeanFactory beans,
+            String name,
+            Class<?> type,
+            LockedMethod method) {
         String fault =
                 "Spring gives an aspect, an advice or an advisor no proxy: move the method to"
                         + " another bean";
