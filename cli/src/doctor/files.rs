@@ -72,7 +72,7 @@ fn may_have_absolute_dir(config: &Config) -> bool {
 fn shows_absolute_dir(process: &Process) -> bool {
     let arguments = process.arguments();
     let mut pairs = arguments.windows(2);
-    pairs.any(|pair| pair[0] == "--dir" && pair[1].starts_with('/'))
+    pairs.any(|pair| matches!(pair, [option, dir] if option == "--dir" && dir.starts_with('/')))
 }
 
 /// Returns a warning if the server would ignore `requirepass` at its next start. `CONFIG REWRITE` adds a `user default`
