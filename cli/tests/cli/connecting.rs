@@ -9,7 +9,7 @@ use std::process::Command;
 use testkit::access::documented_rules;
 use testkit::{
     Cluster, MASTERS, Proxy, Quorum, Sentinels, Server, address, certify, cli, free_port,
-    on_servers, path,
+    on_servers, path, wait_until,
 };
 
 fn add_users(server: &Server) {
@@ -95,6 +95,12 @@ on_servers! {
         assert!(homes.iter().all(|(key, node)| has_line(&text, &[key, "alice", &address(node)])), "{text}");
 
         fail_over_under_a_job(&cluster.nodes[MASTERS + home], |arguments| redis_lock(&cluster.nodes[home], arguments));
+        // `list` reports a shard as unreachable while the node that it asks still names the old primary.
+        wait_until("the other primary has heard of the failover", || {
+            let table = cluster.nodes[elsewhere].call("CLUSTER NODES");
+            let has_role = |node: usize, role| has_line(table.as_text(), &[&format!("{}@", address(&cluster.nodes[node])), role]);
+            has_role(MASTERS + home, "master") && has_role(home, "slave")
+        });
 
         // Move a lock to another node, but leave the migration of its slot unfinished. `list` and `show` must still
         // find the lock, although its new node does not own the slot yet.
