@@ -107,6 +107,9 @@ on_servers! {
         let old = build().without_module().start();
         let strict = build().config("lock.max-ttl", "600000").replica_of(&old).start();
         let best_effort = build().replica_of(&old).start();
+        wait_until("both replicas are online", || {
+            old.info("replication").values().filter(|line| line.contains("state=online")).count() == 2
+        });
         let to = |new: &Server| redis_lock(&old, &format!("failover --no-rewrite --to {}", address(new)));
         to(&strict).fails(1, "--accept-quiet-time");
         to(&best_effort).succeeds();
