@@ -51,7 +51,7 @@ def lines(results: Results, template: str) -> str:
     measured = entries(results, ["free", "contention"])
     machines = [entry["machine"] for entry in measured]
     text = template.format(
-        release=listed(entry["release"] for entry in measured),
+        release="/".join(sorted({entry["release"] for entry in measured})),
         machine=listed(map(processor, machines)),
         cores=listed(map(cores, machines)),
         free=f"{statistics.median(free):.2f}" if free else "n/a",
