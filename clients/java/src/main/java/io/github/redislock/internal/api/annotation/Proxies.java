@@ -104,7 +104,7 @@ public final class Proxies {
                 || Prerequisites.creatorsThatLock(beans).allMatch(Proxies::skipsAspects)) {
             throw new IllegalStateException(method.name() + ": " + fault);
         }
-        Log.warnNow(method.name(), "unless your second auto-proxy creator does, " + fault);
+        Log.warnNow(method.name(), fault + ", unless your second auto-proxy creator proxies it");
     }
 
     private static boolean isSkippedByAllCreators(Class<?> type) {
