@@ -39,6 +39,16 @@ fn grants_a_lock_with(module: &str, flavour: Flavour) -> Result<(), String> {
     Err(format!("no token, but {reply:?}\n{log}"))
 }
 
+/// The text of the Makefile and of the files that it includes.
+fn makefiles() -> String {
+    let read = |path: &str| fs::read_to_string(root().join(path)).unwrap();
+    let main = read("Makefile");
+    let included = main
+        .lines()
+        .filter_map(|line| line.strip_prefix("include "));
+    included.map(read).collect::<String>() + &main
+}
+
 /// Checks one line of a `sh` block. An unknown command is an error.
 ///
 /// `redis-server`, `redis-lock-top` and the script behind `make run` are run. Other commands get at most a shallow
@@ -62,10 +72,9 @@ fn check_shell(line: &str, flavour: Flavour) -> Result<(), String> {
             tour.status.success().then_some(()).ok_or(shown)
         }
         ["make", target, ..] => {
-            let makefile = fs::read_to_string(root().join("Makefile")).unwrap();
             let rule = format!("{target}: ");
             let is_rule = |line: &str| line.starts_with(&rule) || line == rule.trim_end();
-            exists(makefile.lines().any(is_rule), target)
+            exists(makefiles().lines().any(is_rule), target)
         }
         // Check only that the subcommand exists. `cli/tests/cli/page.rs` runs the full commands in docs/reference/cli.md.
         ["redis-lock", subcommand, ..] => {

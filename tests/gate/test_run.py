@@ -70,7 +70,9 @@ class Run(unittest.TestCase):
             self.assertEqual(len(self.calls("test")), 1)
 
     def test_every_stage_calls_targets_that_exist(self):
-        targets = set(re.findall(r"[\w-]+(?=[\w -]*:)", (ROOT / "Makefile").read_text()))
+        makefiles = [ROOT / "Makefile", *ROOT.glob("tools/make/*.mk")]
+        rules = "".join(makefile.read_text() for makefile in makefiles)
+        targets = set(re.findall(r"[\w-]+(?=[\w -]*:)", rules))
         for stage in self.run_ci("--long", "--list").split():
             self.run_ci("--long", stage)
             self.assertTrue(called := self.called_targets(), stage)
