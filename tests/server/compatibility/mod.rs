@@ -1,7 +1,7 @@
 //! Programs, configurations and data of earlier releases keep working.
 //!
-//! `released/` has a folder for each earlier release, recorded from a build of it on Redis 7.0. Add one with each
-//! release, and never change an existing one. Each folder contains:
+//! `released/` has a folder for each earlier release, named by its version and recorded from a build of it on
+//! Redis 7.0. Add one with each release, and never change an existing one. Each folder contains:
 //!
 //! - `surface.txt`: the release's commands, options, settings and fields, and some calls with the type of their reply.
 //! - `dump.rdb` and `appendonlydir`: the same locks in both kinds of file, with leases of a hundred years.
