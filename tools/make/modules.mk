@@ -90,7 +90,8 @@ fuzz: servers ## Run the fuzzers, and send random commands to every server
 	scripts/fuzz -max_total_time=$(REDIS_LOCK_FUZZ_SECONDS)
 	scripts/test system -k random_commands:: $(call on,all) --release --threads 2 --nocapture
 
-# ONLY=Isolation tries only the mutants whose description matches this regular expression.
+# ONLY=Isolation tries only the mutants whose description matches this regular expression, and
+# REDIS_LOCK_MUTANTS="engine quorum" only these groups of files.
 mutants: ## List the faults in the lock logic that its unit and model tests would miss
 	[ -x .tools/bin/cargo-mutants ] || \
 	  cargo install --quiet --locked --debug --root .tools --version 27.1.0 cargo-mutants
