@@ -1,0 +1,333 @@
+//! The watchdog, which renews leases for as long as a connection stays open.
+//!
+//! A watch belongs to one grant of one lock, including its re-entries, and to the connection that requested it. After
+//! each third of the TTL, it extends the lease to at least a full TTL. It ends when the connection closes, when the
+//! lock is released or lost, when the server becomes a replica, or after `lock.watchdog-max-hold`.
+//!
+//! If the server becomes a replica or keeps refusing writes, the engine warns the holder by closing its connection. It
+//! tries to do so before the lease expires, so that the holder has time to stop its work.
+
+mod limits;
+#[cfg(test)]
+mod tests;
+
+pub use limits::WatchLimits;
+
+use super::fence::Token;
+use super::lease::{Deadline, Ttl};
+use super::name::{Lock, LockName};
+use super::permits::Permits;
+use super::quiet::MaxTtl;
+use super::record::OwnerBuf;
+use super::rules::{LockState, lease};
+use super::time::{MonotonicMillis, UnixMillis};
+use super::users::User;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::RangeInclusive;
+use std::rc::Rc;
+
+/// A connection's `CLIENT ID`, which the server never reuses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ClientId(pub u64);
+
+/// The key of a watch: a lock, the watched grant, and the connection that asked for it.
+type WatchKey = (LockName, Token, ClientId);
+
+/// A hold whose lease the watchdog renews for one connection.
+#[derive(Clone, Debug)]
+pub struct Watch {
+    pub owner: OwnerBuf,
+    /// Distinguishes this hold from a later one of the same owner. Locks that other software wrote have no token, and
+    /// cannot be watched.
+    pub token: Token,
+    pub ttl: Ttl,
+    permits: Permits,
+    /// When the watch reaches `lock.watchdog-max-hold`, and renewals stop.
+    pub until: MonotonicMillis,
+    user: Rc<User>,
+    /// When the next renewal is due.
+    due: MonotonicMillis,
+    /// Whether the next renewal retries one that the server refused.
+    is_retry: bool,
+}
+
+impl Watch {
+    /// Creates an unscheduled watch. [`WatchTable::watch`] starts it.
+    pub fn new(owner: OwnerBuf, token: Token, ttl: Ttl, permits: Permits, user: Rc<User>) -> Self {
+        Self {
+            owner,
+            token,
+            ttl,
+            permits,
+            user,
+            until: MonotonicMillis(0),
+            due: MonotonicMillis(0),
+            is_retry: false,
+        }
+    }
+
+    /// What this watch adds to its user's [`renewals`](User::renewals).
+    fn cost(&self) -> u64 {
+        self.permits.weigh(renewals(self.ttl))
+    }
+
+    /// Whether the lease may have expired because this renewal is late: an earlier attempt was refused, or the renewal
+    /// has been due for at least two thirds of the TTL.
+    pub fn is_overdue(&self, now: MonotonicMillis) -> bool {
+        self.is_retry || now.0.saturating_sub(self.due.0) >= 2 * period_ms(self.ttl)
+    }
+
+    /// Returns the new deadline, `Ok(None)` if the lease needs no extension, or `Err` if the hold is lost. `state` must
+    /// have been read for the watch's owner.
+    pub fn renew(&self, state: &LockState<'_>, now: UnixMillis) -> Result<Option<Deadline>, Lost> {
+        let own = state
+            .own(self.owner.as_owner())
+            .filter(|own| own.is_by(Some(self.token)))
+            .ok_or(Lost)?;
+        let renewed = lease(state.is_shared(), self.ttl, now);
+        Ok(own
+            .deadline
+            .is_some_and(|deadline| deadline < renewed)
+            .then_some(renewed))
+    }
+}
+
+/// The watched hold no longer exists. The watchdog never reacquires it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Lost;
+
+/// When the next renewal is due: a third of the TTL after `now`.
+fn next_due(ttl: Ttl, now: MonotonicMillis) -> MonotonicMillis {
+    MonotonicMillis(now.0.saturating_add(period_ms(ttl)))
+}
+
+fn period_ms(ttl: Ttl) -> u64 {
+    (ttl.millis() / 3).max(1)
+}
+
+/// How many times per 1,000 seconds the watchdog renews a lease with this TTL. An integer rate per second would be too
+/// coarse for long leases.
+fn renewals(ttl: Ttl) -> u64 {
+    1_000_000_u64.div_ceil(period_ms(ttl))
+}
+
+/// The range of `WatchKey`s that covers all watches on one hold.
+fn all_of(lock: Lock<'_>, token: Token) -> RangeInclusive<WatchKey> {
+    let name = LockName::from(lock);
+    (name.clone(), token, ClientId(0))..=(name, token, ClientId(u64::MAX))
+}
+
+/// The action for a watch that is due.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Due {
+    /// Renew the lease.
+    Renewal,
+    /// The watch was removed because it reached `lock.watchdog-max-hold`.
+    End,
+    /// The watch was removed because its connection closed or the server was demoted.
+    Gone,
+}
+
+/// All watches of this server.
+#[derive(Debug, Default)]
+pub struct WatchTable {
+    pub limits: WatchLimits,
+    watches: BTreeMap<WatchKey, Watch>,
+    due: BTreeSet<(MonotonicMillis, WatchKey)>,
+    clients: HashMap<ClientId, BTreeSet<(LockName, Token)>>,
+    /// Watches that have stopped because their connection closed or the server was demoted. `forget_gone` removes them
+    /// in batches.
+    gone: Vec<(ClientId, BTreeSet<(LockName, Token)>)>,
+    /// Connections that are yet to be closed because this server became a replica.
+    abandoned: Vec<ClientId>,
+}
+
+impl WatchTable {
+    pub fn is_empty(&self) -> bool {
+        self.watches.is_empty()
+    }
+
+    pub fn len(&self) -> usize {
+        self.watches.len()
+    }
+
+    /// The watches of a database as `(lock's key, connection, watch)`, ordered by the lock's key.
+    pub fn in_db(&self, db: i32) -> impl Iterator<Item = (&[u8], ClientId, &Watch)> {
+        let start_of = |db| {
+            let first = LockName {
+                db,
+                key: Rc::from([]),
+            };
+            (first, Token::MIN, ClientId(0))
+        };
+        self.watches
+            .range(start_of(db)..start_of(db.saturating_add(1)))
+            .map(|((lock, _, client), watch)| (&*lock.key, *client, watch))
+    }
+
+    /// Starts a watch, and replaces one that the connection already has on this hold.
+    pub fn watch(&mut self, lock: LockName, client: ClientId, watch: Watch, now: MonotonicMillis) {
+        let watch = Watch {
+            until: MonotonicMillis(now.0.saturating_add(self.limits.max_hold_ms)),
+            due: next_due(watch.ttl, now),
+            ..watch
+        };
+        let key = (lock, watch.token, client);
+        self.end(key.clone());
+        self.clients
+            .entry(client)
+            .or_default()
+            .insert((key.0.clone(), watch.token));
+        watch.user.watches.update(|watches| watches + 1);
+        watch.user.renewals.update(|sum| sum + watch.cost());
+        self.due.insert((watch.due, key.clone()));
+        self.watches.insert(key, watch);
+    }
+
+    /// Brings a hold's next renewals forward if needed, so that they are due within a third of `left_ms`, the time left
+    /// on the lease. Call it after the lease has changed.
+    pub fn note_lease(&mut self, lock: Lock<'_>, token: Token, left_ms: u64, now: MonotonicMillis) {
+        let soon = MonotonicMillis(now.0.saturating_add((left_ms / 3).max(1)));
+        self.renew_by(lock, token, soon, false);
+    }
+
+    /// Schedules a retry within `in_ms`, after the server refused a renewal.
+    pub fn retry(&mut self, lock: Lock<'_>, token: Token, in_ms: u64, now: MonotonicMillis) {
+        let soon = MonotonicMillis(now.0.saturating_add(in_ms.max(1)));
+        self.renew_by(lock, token, soon, true);
+    }
+
+    fn renew_by(&mut self, lock: Lock<'_>, token: Token, soon: MonotonicMillis, is_retry: bool) {
+        for (key, watch) in self.watches.range_mut(all_of(lock, token)) {
+            watch.is_retry |= is_retry;
+            if soon < watch.due {
+                self.due.remove(&(watch.due, key.clone()));
+                watch.due = soon;
+                self.due.insert((soon, key.clone()));
+            }
+        }
+    }
+
+    /// Ends all watches on a hold that was released or lost.
+    pub fn end_hold(&mut self, lock: Lock<'_>, token: Option<Token>) {
+        let Some(token) = token.filter(|_| !self.watches.is_empty()) else {
+            return;
+        };
+        let keys: Vec<WatchKey> = self
+            .watches
+            .range(all_of(lock, token))
+            .map(|(key, _)| key.clone())
+            .collect();
+        for key in keys {
+            self.end(key);
+        }
+    }
+
+    /// Stops renewing the leases of a closed connection. Removes up to `steps` stopped watches now, and leaves the rest
+    /// to [`forget_gone`](Self::forget_gone).
+    pub fn client_gone(&mut self, client: ClientId, steps: usize) {
+        self.gone.extend(self.clients.remove_entry(&client));
+        self.forget_gone(steps);
+    }
+
+    /// Whether clean-up is pending: watches to remove, or connections to close.
+    pub fn has_gone(&self) -> bool {
+        !self.gone.is_empty() || !self.abandoned.is_empty()
+    }
+
+    /// Removes up to `steps` watches that have stopped because their connection closed or the server was demoted.
+    pub fn forget_gone(&mut self, mut steps: usize) {
+        while steps > 0
+            && let Some((client, holds)) = self.gone.last_mut()
+        {
+            let client = *client;
+            if let Some((lock, token)) = holds.pop_first() {
+                steps -= 1;
+                self.end((lock, token, client));
+            } else {
+                self.gone.pop();
+            }
+        }
+    }
+
+    /// Stops all renewals after a demotion to replica, and schedules every connection that has a watch to be closed.
+    pub fn abandon_all(&mut self) {
+        self.abandoned.extend(self.clients.keys());
+        self.gone.extend(self.clients.drain());
+    }
+
+    /// The next connection to close after [`abandon_all`](Self::abandon_all).
+    pub fn take_abandoned(&mut self) -> Option<ClientId> {
+        self.abandoned.pop()
+    }
+
+    /// The open connections that watch a hold.
+    pub fn watchers(&self, lock: Lock<'_>, token: Token) -> Vec<ClientId> {
+        let watches = self.watches.range(all_of(lock, token));
+        watches
+            .map(|((_, _, client), _)| *client)
+            .filter(|client| self.clients.contains_key(client))
+            .collect()
+    }
+
+    /// Ends one watch.
+    fn end(&mut self, key: WatchKey) {
+        let Some(watch) = self.watches.remove(&key) else {
+            return;
+        };
+        watch.user.watches.update(|watches| watches - 1);
+        watch.user.renewals.update(|sum| sum - watch.cost());
+        let (lock, token, client) = key.clone();
+        if let Some(holds) = self.clients.get_mut(&client) {
+            holds.remove(&(lock, token));
+            if holds.is_empty() {
+                self.clients.remove(&client);
+            }
+        }
+        self.due.remove(&(watch.due, key));
+    }
+
+    /// When the next renewal is due, or `None` if there are no watches.
+    pub fn next_due(&self) -> Option<MonotonicMillis> {
+        self.due.first().map(|(due, _)| *due)
+    }
+
+    /// Returns one watch that is due at `now`. Removes the watch if it has ended. Otherwise caps its TTL at `max_ttl`,
+    /// and schedules its next renewal.
+    pub fn take_due(
+        &mut self,
+        now: MonotonicMillis,
+        max_ttl: MaxTtl,
+    ) -> Option<(LockName, Watch, Due)> {
+        let (due, key) = self.due.first()?;
+        if *due > now {
+            return None;
+        }
+        let key = key.clone();
+        let watch = self.watches.get_mut(&key)?;
+        let end = if !self.clients.contains_key(&key.2) {
+            Some(Due::Gone)
+        } else if watch.until <= now {
+            Some(Due::End)
+        } else {
+            None
+        };
+        if let Some(end) = end {
+            let watch = watch.clone();
+            self.end(key.clone());
+            return Some((key.0, watch, end));
+        }
+        self.due.remove(&(watch.due, key.clone()));
+        let before = watch.cost();
+        watch.ttl = max_ttl.clamp(watch.ttl);
+        watch
+            .user
+            .renewals
+            .update(|sum| sum + watch.cost() - before);
+        let as_due = watch.clone();
+        watch.due = next_due(watch.ttl, now);
+        watch.is_retry = false;
+        self.due.insert((watch.due, key.clone()));
+        Some((key.0, as_due, Due::Renewal))
+    }
+}
