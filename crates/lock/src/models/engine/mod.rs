@@ -6,6 +6,7 @@
 use crate::deadlock::MAX_STEPS;
 use crate::delivery::{Grant, WaitResult};
 use crate::engine::{Caller, Engine, Outcome, Request, Timeout, Wait};
+use crate::fence::Token;
 use crate::keyspace::Keyspace;
 use crate::lease::{Deadline, Ttl};
 use crate::memory::{Memory, Value};
@@ -297,7 +298,14 @@ impl Default for Server {
 }
 
 impl Server {
-    fn ask(&mut self, id: u32, params: &Params, now: Now) -> Reply {
+    /// Sends an acquire on connection `id`. With a `token`, it is a re-entry with `TOKEN`.
+    fn acquire(
+        &mut self,
+        id: u32,
+        params: &Params,
+        token: Option<Token>,
+        now: Now,
+    ) -> Result<Outcome, Refusal> {
         let (request, channel) = (params.request.map(|id| [id]), id.to_be_bytes());
         let request = Request {
             asked: Acquire {
@@ -320,7 +328,7 @@ impl Server {
                 },
             },
             watch: self.watches,
-            held_by: None,
+            held_by: token,
             is_out_of_memory: false,
         };
         let locks: Vec<[u8; 1]> = params.locks.iter().map(|lock| [*lock]).collect();
@@ -330,11 +338,14 @@ impl Server {
             inbox: &self.inbox,
         };
         let (engine, keys) = (&mut self.engine, &mut self.keys);
-        let outcome = match &*locks {
+        match &*locks {
             [lock] => engine.acquire(keys, *lock, &request, now, &caller),
             locks => engine.acquire_all(keys, locks, &request, now, &caller),
-        };
-        match outcome {
+        }
+    }
+
+    fn ask(&mut self, id: u32, params: &Params, now: Now) -> Reply {
+        match self.acquire(id, params, None, now) {
             Ok(Outcome::Granted(_)) => Reply::Granted,
             Ok(Outcome::Busy) => Reply::Busy,
             Ok(Outcome::Queued) => Reply::Queued,

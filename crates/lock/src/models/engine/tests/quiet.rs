@@ -1,6 +1,327 @@
 //! The quiet time, and every other pause in which the engine must grant or renew nothing.
 
 use super::*;
+use crate::quiet::Doubt;
+
+/// A reason for which a server grants nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Pause {
+    /// A quiet time that is counting down.
+    Countdown,
+    /// A quiet time whose countdown waits for replicas.
+    Suspended,
+    /// A stall that the cron has not noticed yet.
+    Stall,
+    Unconfirmed,
+    Replaced,
+}
+
+const PAUSES: [Pause; 5] = [
+    Pause::Countdown,
+    Pause::Suspended,
+    Pause::Stall,
+    Pause::Unconfirmed,
+    Pause::Replaced,
+];
+
+impl Pause {
+    fn begin(self, server: &mut Server) {
+        let engine = &mut server.engine;
+        let until = MonotonicMillis(60_000);
+        let long_ago = Now {
+            wall: UnixMicros(0),
+            ..at(0)
+        };
+        match self {
+            Self::Countdown => engine.quiet.begin(until.0, 0, MonotonicMillis(0)),
+            Self::Suspended => engine.quiet.begin_suspended(until.0),
+            Self::Stall => engine.quiet.heartbeat(true, long_ago),
+            Self::Unconfirmed => engine.set_doubt(Some(Doubt::Unconfirmed)),
+            Self::Replaced => engine.set_doubt(Some(Doubt::Replaced { until })),
+        }
+    }
+
+    /// Ends the pause, and runs the timer.
+    fn end(self, server: &mut Server, now: Now) {
+        match self {
+            Self::Countdown | Self::Suspended | Self::Stall => {
+                server.engine.quiet.heartbeat(false, now);
+                server.engine.end_quiet();
+            }
+            Self::Unconfirmed | Self::Replaced => server.engine.set_doubt(None),
+        }
+        server.run(now);
+    }
+
+    /// Whether another primary may be waiting for this server's leases to expire.
+    fn refuses_renewals(self) -> bool {
+        matches!(self, Self::Stall | Self::Unconfirmed)
+    }
+}
+
+/// Every pause with every kind of lock.
+fn cases(owner: &'static str, wait_kind: WaitKind) -> impl Iterator<Item = (Pause, Params)> {
+    let with = move |pause| each_kind(owner, wait_kind).map(|params| (pause, params));
+    PAUSES.into_iter().flat_map(with)
+}
+
+/// Rechecks every queue, and asserts that no waiter is granted or told anything.
+#[track_caller]
+fn assert_timer_grants_nothing(server: &mut Server, now: Now, case: &str) {
+    server.engine.waits.mark_all();
+    assert!(server.engine.run_timers(&mut server.keys, now));
+    assert_eq!(server.told(), [], "{case}");
+}
+
+#[test]
+fn acquire_of_a_free_lock_fails_during_every_pause() {
+    for (pause, request) in cases("a", WaitKind::No) {
+        let case = format!("{pause:?}, {request:?}");
+        let mut server = Server::default();
+        pause.begin(&mut server);
+        let refusal = server.acquire(1, &request, None, at(0)).expect_err(&case);
+        match pause {
+            Pause::Unconfirmed => assert_eq!(refusal, Refusal::Unconfirmed, "{case}"),
+            _ => assert!(matches!(refusal, Refusal::Quiet(_)), "{case}: {refusal}"),
+        }
+        assert!(server.keys.keys.is_empty(), "{case}");
+        pause.end(&mut server, at(1));
+        server.hold(&request, at(1));
+    }
+}
+
+#[test]
+fn blocking_acquire_of_a_free_lock_waits_until_the_pause_ends() {
+    let cases = cases("a", WaitKind::Block(None));
+    // An unconfirmed primary refuses new requests, and does not queue them.
+    for (pause, request) in cases.filter(|(pause, _)| *pause != Pause::Unconfirmed) {
+        let case = format!("{pause:?}, {request:?}");
+        let mut server = Server::default();
+        pause.begin(&mut server);
+        assert_eq!(server.ask(1, &request, at(0)), Reply::Waits, "{case}");
+        assert_timer_grants_nothing(&mut server, at(1), &case);
+        assert!(server.keys.keys.is_empty(), "{case}");
+        pause.end(&mut server, at(2));
+        assert_eq!(server.told(), [Delivered::Granted(1)], "{case}");
+    }
+}
+
+#[test]
+fn reader_does_not_join_a_shared_lock_during_any_pause() {
+    let reader = |owner| Params {
+        mode: Mode::SHARED,
+        ..params(owner, WaitKind::No)
+    };
+    for pause in PAUSES {
+        let mut server = Server::default();
+        server.hold(&reader("a"), at(0));
+        pause.begin(&mut server);
+        let outcome = server.acquire(1, &reader("b"), None, at(1));
+        assert!(outcome.is_err(), "{pause:?}: {outcome:?}");
+        assert_eq!(server.release(0, "b", at(1)), Done::NotYours, "{pause:?}");
+    }
+}
+
+#[test]
+fn freed_lock_is_not_handed_over_during_any_pause() {
+    let ways_to_free: [fn(&mut Server); 3] = [
+        |server| assert_eq!(server.release(0, "a", at(1)), Done::Yes),
+        |server| server.keys.expire(at(11).wall.as_millis()),
+        |server| server.keys.delete(Lock { db: 0, key: &[0] }),
+    ];
+    let blocked = cases("b", WaitKind::Block(None));
+    let queued = cases("b", WaitKind::Keep(50, None))
+        .filter(|(_, waiter)| waiter.locks.len() == 1)
+        .map(|(pause, mut waiter)| {
+            waiter.request = Some(1);
+            (pause, waiter)
+        });
+    for (pause, waiter) in blocked.chain(queued) {
+        for (way, free) in ways_to_free.iter().enumerate() {
+            let case = format!("{pause:?}, way {way}, {waiter:?}");
+            let mut server = Server::default();
+            server.hold(&params("a", WaitKind::No), at(0));
+            server.ask(1, &waiter, at(0));
+            pause.begin(&mut server);
+            free(&mut server);
+            assert_timer_grants_nothing(&mut server, at(11), &case);
+            assert!(server.keys.keys.is_empty(), "{case}");
+            pause.end(&mut server, at(12));
+            assert_eq!(server.told(), [Delivered::Granted(1)], "{case}");
+        }
+    }
+}
+
+#[test]
+fn released_permit_is_not_handed_over_during_any_pause() {
+    let one_of_two = |owner| Params {
+        mode: semaphore(2, 1),
+        ..params(owner, WaitKind::Block(None))
+    };
+    for pause in PAUSES {
+        let mut server = Server::default();
+        server.hold(&one_of_two("a"), at(0));
+        server.hold(&one_of_two("b"), at(0));
+        assert_eq!(server.ask(1, &one_of_two("c"), at(0)), Reply::Waits);
+        pause.begin(&mut server);
+        assert_eq!(server.release(0, "a", at(1)), Done::Yes);
+        assert_timer_grants_nothing(&mut server, at(1), &format!("{pause:?}"));
+        pause.end(&mut server, at(2));
+        assert_eq!(server.told(), [Delivered::Granted(1)], "{pause:?}");
+    }
+}
+
+/// Requests that find their own hold when they are sent again: as a re-entry, or as a retry of an exclusive or a shared
+/// lock.
+fn reentries_and_retries(wait_kind: WaitKind) -> [Params; 3] {
+    let with = |mode, request| Params {
+        mode,
+        request,
+        ..params("a", wait_kind)
+    };
+    [
+        with(REENTRANT, None),
+        with(Mode::Exclusive { reentrant: false }, Some(1)),
+        with(Mode::SHARED, Some(1)),
+    ]
+}
+
+#[test]
+fn reentry_without_a_token_and_retry_fail_during_every_pause() {
+    for pause in PAUSES {
+        for request in reentries_and_retries(WaitKind::No) {
+            let mut server = Server::default();
+            server.hold(&request, at(0));
+            pause.begin(&mut server);
+            let outcome = server.acquire(1, &request, None, at(5));
+            assert!(outcome.is_err(), "{pause:?}, {request:?}: {outcome:?}");
+            assert_eq!(server.lease_end(), Some(10), "{pause:?}, {request:?}");
+        }
+    }
+}
+
+/// The request is deferred by a quiet time, which ends while another pause goes on.
+#[test]
+fn deferred_reentry_and_retry_wait_until_the_last_pause_ends() {
+    for pause in PAUSES {
+        for request in reentries_and_retries(WaitKind::Block(None)) {
+            let case = format!("{pause:?}, {request:?}");
+            let mut server = Server::default();
+            server.hold(&request, at(0));
+            Pause::Countdown.begin(&mut server);
+            assert_eq!(server.ask(1, &request, at(1)), Reply::Waits, "{case}");
+            server.engine.end_quiet();
+            pause.begin(&mut server);
+            assert_timer_grants_nothing(&mut server, at(2), &case);
+            assert_eq!(server.lease_end(), Some(10), "{case}");
+            pause.end(&mut server, at(3));
+            assert_eq!(server.told(), [Delivered::Granted(1)], "{case}");
+            assert_eq!(server.lease_end(), Some(13), "{case}");
+        }
+    }
+}
+
+#[test]
+fn queued_request_does_not_claim_its_grant_during_any_pause() {
+    let queued = Params {
+        request: Some(1),
+        ttl: 1_000,
+        ..params("b", WaitKind::Keep(50, None))
+    };
+    for pause in PAUSES {
+        let mut server = Server::default();
+        server.hold(&params("a", WaitKind::No), at(0));
+        assert_eq!(server.ask(1, &queued, at(0)), Reply::Queued);
+        assert_eq!(server.release(0, "a", at(1)), Done::Yes);
+        pause.begin(&mut server);
+        let claim = server.acquire(1, &queued, None, at(2));
+        let expected = match pause {
+            Pause::Unconfirmed => Err(Refusal::Unconfirmed),
+            _ => Ok(Outcome::Queued),
+        };
+        assert_eq!(claim, expected, "{pause:?}");
+        assert_eq!(server.lease_end(), Some(50), "{pause:?}");
+        pause.end(&mut server, at(3));
+        server.hold(&queued, at(3));
+        assert_eq!(server.lease_end(), Some(1_003), "{pause:?}");
+    }
+}
+
+#[test]
+fn renewal_is_refused_only_while_the_primary_is_unconfirmed() {
+    for (pause, request) in cases("a", WaitKind::No) {
+        let mut server = Server::default();
+        server.hold(&request, at(0));
+        pause.begin(&mut server);
+        let seen = (server.renew(&request, at(5)), server.lease_end());
+        let expected = if pause.refuses_renewals() {
+            (Err(Refusal::Unconfirmed), Some(10))
+        } else {
+            (Ok(()), Some(15))
+        };
+        assert_eq!(seen, expected, "{pause:?}, {request:?}");
+    }
+}
+
+#[test]
+fn reentry_with_a_token_is_refused_only_while_the_primary_is_unconfirmed() {
+    let request = Params {
+        mode: REENTRANT,
+        ..params("a", WaitKind::No)
+    };
+    for pause in PAUSES {
+        let mut server = Server::default();
+        let token = server.hold(&request, at(0));
+        pause.begin(&mut server);
+        let outcome = server.acquire(1, &request, Some(token), at(5));
+        let expected = if pause.refuses_renewals() {
+            (Err(Refusal::Unconfirmed), Some(10))
+        } else {
+            (Ok(Outcome::Granted(token)), Some(15))
+        };
+        assert_eq!((outcome, server.lease_end()), expected, "{pause:?}");
+    }
+}
+
+/// `TOKEN` exempts a request from the pause, so such a request must never become a new grant.
+#[test]
+fn reentry_with_the_token_of_an_ended_hold_gets_nothing_during_a_quiet_time() {
+    let request = Params {
+        mode: REENTRANT,
+        ..params("a", WaitKind::No)
+    };
+    let mut server = Server::default();
+    let ended = server.hold(&request, at(0));
+    assert_eq!(server.release(0, "a", at(1)), Done::Yes);
+    server.hold(&request, at(1));
+    Pause::Countdown.begin(&mut server);
+    let reenter = |server: &mut Server| server.acquire(1, &request, Some(ended), at(2));
+    assert_eq!(reenter(&mut server), Ok(Outcome::Busy));
+    assert_eq!(server.release(0, "a", at(2)), Done::Yes);
+    assert_eq!(reenter(&mut server), Ok(Outcome::Busy));
+    assert!(server.keys.keys.is_empty());
+}
+
+#[test]
+fn watchdog_stops_renewing_only_while_the_primary_is_unconfirmed() {
+    for (pause, request) in cases("a", WaitKind::No) {
+        let mut server = Server::with_watchdog();
+        server.hold(&request, at(0));
+        pause.begin(&mut server);
+        assert!(server.engine.run_timers(&mut server.keys, at(3)));
+        let expected = if pause.refuses_renewals() { 10 } else { 13 };
+        assert_eq!(server.lease_end(), Some(expected), "{pause:?}, {request:?}");
+    }
+}
+
+#[test]
+fn timer_does_not_end_a_quiet_time_early() {
+    let mut server = Server::default();
+    server.engine.quiet.begin(98, 0, MonotonicMillis(0));
+    assert!(server.engine.run_timers(&mut server.keys, at(99)));
+    let request = params("a", WaitKind::No);
+    assert_eq!(server.ask(1, &request, at(99)), Reply::Quiet);
+}
 
 /// While grants are paused (the quiet time), a holder keeps its lock and can release it, but no waiter gets it.
 /// When the pause ends, the waiters get the lock in order of arrival.

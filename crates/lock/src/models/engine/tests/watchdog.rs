@@ -1,7 +1,6 @@
 //! Leases that the server renews, and the limits on them.
 
 use super::*;
-use crate::watchdog::WatchLimits;
 
 #[test]
 fn a_watched_lease_is_renewed_until_its_release() {
@@ -17,7 +16,7 @@ fn a_watched_lease_is_renewed_until_its_release() {
         min_ttl_ms: 1,
         max_hold_ms: 1_000,
     };
-    let lease = crate::engine::Lease {
+    let lease = Lease {
         owner: owner("a"),
         ttl: Ttl::from_millis(10).expect("in range"),
         token: None,
@@ -42,7 +41,7 @@ fn a_watched_lease_is_renewed_until_its_release() {
 
 /// Renews a lock of owner "a" with `WATCHDOG`, on connection `id`.
 fn watch(server: &mut Server, id: u32, lock: u8, ttl: i64) -> Result<Done, Refusal> {
-    let lease = crate::engine::Lease {
+    let lease = Lease {
         owner: owner("a"),
         ttl: Ttl::from_millis(ttl).expect("in range"),
         token: None,
