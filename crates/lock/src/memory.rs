@@ -48,6 +48,8 @@ pub struct Memory {
     pub has_append_only_file: bool,
     /// Makes every ACL check on a lock fail.
     pub permits_nobody: bool,
+    /// The cluster redirections of the keys that another node now serves.
+    pub redirections: BTreeMap<Vec<u8>, Refusal>,
     /// The last token of each lock, kept after release to assert that tokens rise.
     tokens: BTreeMap<(i32, Vec<u8>), Token>,
 }
@@ -230,8 +232,8 @@ impl Keyspace for Memory {
         self.is_out_of_memory
     }
 
-    fn redirection(&mut self, _lock: Lock<'_>) -> Option<Refusal> {
-        None
+    fn redirection(&mut self, lock: Lock<'_>) -> Option<Refusal> {
+        self.redirections.get(lock.key).cloned()
     }
 
     fn is_enabled(&mut self, _user: &[u8]) -> bool {

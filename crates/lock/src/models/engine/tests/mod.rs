@@ -3,6 +3,7 @@
 mod batches;
 mod histories;
 mod max_ttl;
+mod migration;
 mod quiet;
 mod undelivered;
 mod waiting;
