@@ -1,7 +1,7 @@
 //! The commands' error replies.
 
 use arguments::Printable;
-use lock::failover::Rejection;
+use lock::failover::ProofRejection;
 use lock::refusal::Refusal;
 use module_api::Failure;
 
@@ -53,7 +53,7 @@ pub(crate) enum Error {
     #[error("ERR '{0}' is not a proof from LOCK.QUIET PROOF")]
     MalformedProof(Printable),
     #[error("{code} {0}", code = .0.code())]
-    NoProof(#[from] Rejection),
+    NoProof(#[from] ProofRejection),
     /// A lock operation was refused, for example because its key has the wrong type.
     #[error(transparent)]
     Refused(#[from] Refusal),

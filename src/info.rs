@@ -14,7 +14,7 @@ pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
     vec![
         (c"grants", stats.grants),
         (c"reentries", stats.reentries),
-        (c"repetitions", stats.repetitions),
+        (c"repetitions", stats.retries),
         (c"refusals", stats.refusals),
         (c"releases", stats.releases),
         (c"stale_releases", stats.stale_releases),
@@ -27,20 +27,20 @@ pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
         (c"slow_timeouts", engine.monitor.slow_timeouts),
         (c"deadlocks", stats.deadlocks),
         (c"queue_full", stats.queue_full),
-        (c"guarded", stats.guarded),
+        (c"guarded", stats.passed_guards),
         (c"stale_guards", stats.stale_guards),
         (c"votes", stats.votes),
         (c"refused_votes", stats.refused_votes),
         (c"watchdogs", engine.watches.len() as u64),
         (c"watchdog_renewals", stats.watchdog_renewals),
-        (c"lost", stats.lost),
+        (c"lost", stats.lost_watches),
         (c"evicted_locks", stats.evicted),
         (c"waiters", waiters as u64),
         (c"node_waiters", node.waiters() as u64),
         (c"kept_places", (waits.len() - waits.blocked_len()) as u64),
         (c"waiters_peak", stats.waiters_peak.max(waiters) as u64),
         (c"contended_keys", contended as u64),
-        (c"quiet_ms", engine.quiet.left(clocks())),
+        (c"quiet_ms", engine.quiet.left_ms(clocks())),
         (
             c"quiet_reason",
             locks.quiet.report.reason(engine.quiet) as u64,
@@ -53,11 +53,11 @@ pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
             engine.replays.window_ms(clocks().monotonic.as_millis()),
         ),
         (c"undelivered_grants", stats.undelivered),
-        (c"wait_ms_p50", stats.waits.percentile(50.0)),
-        (c"wait_ms_p90", stats.waits.percentile(90.0)),
-        (c"wait_ms_p99", stats.waits.percentile(99.0)),
-        (c"wait_ms_p999", stats.waits.percentile(99.9)),
-        (c"wait_ms_max", stats.waits.max()),
+        (c"wait_ms_p50", stats.wait_times.percentile(50.0)),
+        (c"wait_ms_p90", stats.wait_times.percentile(90.0)),
+        (c"wait_ms_p99", stats.wait_times.percentile(99.0)),
+        (c"wait_ms_p999", stats.wait_times.percentile(99.9)),
+        (c"wait_ms_max", stats.wait_times.max()),
     ]
 }
 
@@ -101,11 +101,11 @@ pub(crate) fn durations(locks: &Locks) -> Vec<(&'static CStr, u64)> {
     let monitor = &locks.engine.monitor;
     let (waits, holds) = (&monitor.wait_times, &monitor.hold_times);
     let now = clocks();
-    let is_exempt = |key: &[u8]| monitor.long_held.matches(key);
-    let own = locks.engine.waits.oldest(is_exempt);
+    let is_exempt = |key: &[u8]| monitor.long_held_keys.matches(key);
+    let own = locks.engine.waits.oldest_wait_start(is_exempt);
     let own_ms = own.map(|since| now.monotonic.as_millis().0.saturating_sub(since.0));
     let of_quorum = locks.node.oldest(is_exempt);
-    let quorum_ms = of_quorum.map(|since| since.age(now.wall.as_millis()).unsigned_abs());
+    let quorum_ms = of_quorum.map(|since| since.age_ms(now.wall.as_millis()).unsigned_abs());
     let oldest_ms = own_ms.max(quorum_ms).unwrap_or(0);
 
     let mut lines = vec![(c"oldest_wait_ms", oldest_ms)];

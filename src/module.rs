@@ -67,8 +67,12 @@ impl Module for Locks {
         }
         let calls = self.node.next_due().map(MonotonicMillis::as_micros);
         let marker = self.marker_due().map(MonotonicMillis::as_micros);
-        let wakeup = self.engine.next_wakeup().and_at(calls).and_at(marker);
-        let wakeup = wakeup.and_at(self.engine.announcements.next_due());
+        let wakeup = self
+            .engine
+            .next_wakeup()
+            .with_deadline(calls)
+            .with_deadline(marker);
+        let wakeup = wakeup.with_deadline(self.engine.announcements.next_due());
         Wakeup {
             at_once: wakeup.at_once
                 || self.has_idle_subscriptions
@@ -82,7 +86,7 @@ impl Module for Locks {
     fn on_timer(&mut self, ctx: Context<'_>) -> bool {
         self.has_idle_subscriptions = false;
         let now = clocks();
-        self.engine.time_out(now);
+        self.engine.time_out_waiters(now);
         self.node.run_timers(now, SLICE);
         if self.has_expired_promises {
             self.forget_expired_promises(now);
@@ -98,16 +102,18 @@ impl Module for Locks {
     fn on_event(&mut self, ctx: Context<'_>, event: Event<'_>) -> bool {
         deprecated::settings::on_event(ctx, self, &event);
         match event {
-            Event::DatabasesSwapped | Event::SlotsMoved => self.engine.waits.mark_all(),
+            Event::DatabasesSwapped | Event::SlotsMoved => {
+                self.engine.waits.schedule_recheck_of_all()
+            }
             Event::Flushed(db) => {
                 if db.is_none_or(|db| db == node::DB) {
                     self.node.flushed();
                 }
-                self.engine.waits.mark_all();
+                self.engine.waits.schedule_recheck_of_all();
             }
             Event::Loading { begins_aof } => {
                 self.on_loading(ctx, begins_aof);
-                self.engine.waits.mark_all();
+                self.engine.waits.schedule_recheck_of_all();
             }
             // `demote` rejects the blocked waiters with `UNBLOCKED`, the error code that the server sends to its own
             // blocked clients on a demotion. The timer removes the remaining waiters.
@@ -128,7 +134,7 @@ impl Module for Locks {
             }
             Event::ClusterMessage(message) => return self.on_cluster_message(ctx, message),
             Event::ClientGone(id) => {
-                self.engine.watches.client_gone(ClientId(id), SLICE);
+                self.engine.watches.stop_for_client(ClientId(id), SLICE);
                 let orphans = &mut self.engine.waits.orphans;
                 orphans.connection_closed(ClientId(id), monotonic_clock().as_millis());
             }
@@ -136,7 +142,7 @@ impl Module for Locks {
             // A grant's Pub/Sub message must wait for the AOF as a reply does. The messages can be marked as ready now,
             // because their timer runs only after the AOF flush that the server attempts before it sleeps.
             Event::BeforeSleep => {
-                self.engine.announcements.mark_stored();
+                self.engine.announcements.mark_persisted();
                 return false;
             }
             Event::ModuleLoaded | Event::ModuleUnloaded => {
@@ -187,13 +193,15 @@ impl Module for Locks {
         // A grant that did not reach its client is normally undone. If this server has become a replica it must not
         // write, so the lock is left to expire on the new primary.
         match message.answer {
-            WaitResult::Granted(grant) => self.engine.delivered(grant, || !ctx.is_replica()),
+            WaitResult::Granted(grant) => self
+                .engine
+                .on_grant_reply_freed(grant, || !ctx.is_replica()),
             _ => false,
         }
     }
 
     fn on_client_gone(&mut self, handle: Handle) -> Reply {
-        let gone = self.engine.client_gone(handle, clocks());
+        let gone = self.engine.on_client_gone(handle, clocks());
         let is_kept = gone.is_some_and(|(client, is_kept)| {
             client.release();
             is_kept
@@ -231,7 +239,7 @@ impl Locks {
             self.engine
                 .waits
                 .orphans
-                .writes_paused(now.monotonic.as_millis());
+                .extend_grace_for_pause(now.monotonic.as_millis());
             Keys::read_only(ctx)
         } else if self.leaves_locks_to_primary(ctx) {
             // This is a replica with `lock.max-ttl`, so only its primary may grant locks. If it is writable, it can
@@ -245,14 +253,14 @@ impl Locks {
             let accepts_writes = self.engine.run_timers(&mut keys, now);
             now = clocks();
             let has_work = if accepts_writes {
-                self.engine.is_behind(now)
+                self.engine.has_due_work(now)
             } else {
                 self.engine.has_due_watches(now)
             };
             if now.monotonic.0 >= end || !has_work {
                 return accepts_writes;
             }
-            self.engine.time_out(now);
+            self.engine.time_out_waiters(now);
         }
     }
 
@@ -288,7 +296,7 @@ impl Locks {
             self.engine
                 .waits
                 .orphans
-                .writes_paused(now.monotonic.as_millis());
+                .extend_grace_for_pause(now.monotonic.as_millis());
         }
         self.engine.reclaim_memory(now);
         self.forget_expired_promises(now);
@@ -335,9 +343,9 @@ impl Locks {
             self.node.key_deleted(lock, clocks());
         }
         let waits = &mut self.engine.waits;
-        let name = waits.name(lock);
+        let name = waits.contended_name(lock);
         if let Some(name) = name {
-            waits.mark(name, change != Change::Other);
+            waits.on_key_changed(name, change != Change::Other);
             return true;
         }
         self.node.has_notifications()
@@ -381,11 +389,11 @@ impl Locks {
     fn configure_monitor(&mut self) {
         let monitor = &mut self.engine.monitor;
         let max_len = usize::try_from(self.slowlog_max_len).unwrap_or(usize::MAX);
-        monitor.log.set_max_len(max_len);
+        monitor.slow_log.set_max_len(max_len);
         let long_held = self.long_held_keys.parse().unwrap_or_default();
-        if monitor.long_held != long_held {
-            monitor.long_held = long_held;
-            self.engine.waits.reset_exemptions();
+        if monitor.long_held_keys != long_held {
+            monitor.long_held_keys = long_held;
+            self.engine.waits.restart_oldest_scan();
         }
     }
 
@@ -393,7 +401,8 @@ impl Locks {
     fn needs(&self) -> Needs {
         Needs {
             changes: self.needs_key_events(),
-            clients: !self.engine.watches.is_empty() || self.engine.waits.orphans.are_possible(),
+            clients: !self.engine.watches.is_empty()
+                || self.engine.waits.orphans.has_tracked_waiters(),
             sleeps: !self.engine.announcements.is_empty() || self.hold_back.is_active(),
             evictions: self.eviction.is_possible(),
         }

@@ -206,7 +206,7 @@ fn check_options<'a>(
         };
     }
     // A request that waits with `QUEUE` must have a request id, and a keep time within `lock.max-keep`.
-    if let Ok(Wait::Keep { keep_ms, .. }) = options.wait(MAX_KEEP_MS) {
+    if let Ok(Wait::Queue { keep_ms, .. }) = options.wait(MAX_KEEP_MS) {
         assert!(options.request.is_some() && (1..=MAX_KEEP_MS).contains(&keep_ms));
     }
     // The parsed options must account for every argument.

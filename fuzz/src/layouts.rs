@@ -4,7 +4,8 @@ use lock::fence::Token;
 use lock::lease::Deadline;
 use lock::record::{MAX_HOLDS, Owner, Record, RequestId};
 use lock::rules::{
-    Hold, Layout, LockState, Released, Remainder, Renewed, Requester, release, renew,
+    Hold, Layout, LockState, ReleaseDecision, RenewDecision, Requester, StateAfterRelease, release,
+    renew,
 };
 use lock::share;
 use lock::{lease::Ttl, time::UnixMicros};
@@ -29,7 +30,7 @@ fn record(data: &[u8]) {
     if let Some(record) = Record::parse(data) {
         assert_eq!(record.encode().as_slice(), data);
         assert!((1..=Token::MAX).contains(&record.token.get()));
-        assert!((1..=MAX_HOLDS).contains(&record.holds));
+        assert!((1..=MAX_HOLDS).contains(&record.hold_count));
     }
 }
 
@@ -52,36 +53,36 @@ fn hash(owner: &[u8], count: &[u8]) {
 /// Checks that another owner cannot release `hold`. If its own owner has a valid name, also checks that this owner can
 /// release and renew it.
 fn used(hold: &Hold<'_>) {
-    assert!(hold.holds >= 1);
+    assert!(hold.hold_count >= 1);
     let state = LockState::Exclusive(hold.clone());
     let other = Owner::new(b"nobody else has this name").expect("in range");
-    if !hold.is_of(other) {
-        assert_eq!(release(&state, other, None), Released::NotYours);
+    if !hold.is_held_by(other) {
+        assert_eq!(release(&state, other, None), ReleaseDecision::NotYours);
     }
     let Some(owner) = Owner::new(&hold.owner) else {
         return;
     };
-    assert!(hold.is_of(owner));
-    let Released::Ended(token, remainder) = release(&state, owner, None) else {
+    assert!(hold.is_held_by(owner));
+    let ReleaseDecision::Ended(token, remainder) = release(&state, owner, None) else {
         panic!("the owner cannot end {hold:?}");
     };
     assert_eq!(token, hold.token());
     match remainder {
-        Remainder::Free => assert!(hold.holds == 1 || hold.layout == Layout::Plain),
-        Remainder::HashCount(left) => assert_eq!(left, hold.holds - 1),
-        Remainder::Record(put) => {
+        StateAfterRelease::Free => assert!(hold.hold_count == 1 || hold.layout == Layout::Plain),
+        StateAfterRelease::HashCount(left) => assert_eq!(left, hold.hold_count - 1),
+        StateAfterRelease::Record(put) => {
             let left = Record::parse(&put.value).expect("what is written can be read");
-            assert_eq!(left.holds, hold.holds - 1);
+            assert_eq!(left.hold_count, hold.hold_count - 1);
             assert_eq!(left.owner, owner);
             assert_eq!(Some(left.token), token);
             assert_eq!(put.deadline, hold.deadline);
         }
-        Remainder::OtherShares => panic!("nobody shares {hold:?}"),
+        StateAfterRelease::OtherShares => panic!("nobody shares {hold:?}"),
     }
     let ttl = Ttl::from_millis(10).expect("in range");
     let renewed = renew(&state, owner, token, ttl, UnixMicros(1_000_000));
-    assert_eq!(renewed, Renewed::Until(token, Deadline(1_010)));
-    let _ = state.own(Requester::of(owner).owner);
+    assert_eq!(renewed, RenewDecision::Until(token, Deadline(1_010)));
+    let _ = state.hold_of(Requester::of(owner).owner);
 }
 
 /// Checks that a sorted set member parses as at most one kind (holder, token or request id), and encodes back to the
@@ -91,16 +92,16 @@ fn member(data: &[u8]) {
     let token = share::owner_of_token(data);
     let grant = share::owner_of_grant(data);
     if let Some(owner) = holder {
-        assert_eq!(share::holder(owner).as_slice(), data);
+        assert_eq!(share::holder_member(owner).as_slice(), data);
         assert_eq!((token, grant), (None, None));
     }
     if let Some(owner) = token {
-        assert_eq!(share::token(owner).as_slice(), data);
+        assert_eq!(share::token_member(owner).as_slice(), data);
         assert_eq!(grant, Some(owner));
     }
     if let Some(owner) = grant.filter(|_| token.is_none()) {
-        let request: RequestId<'_> = share::request_of(data, owner).expect("it has a request");
-        assert_eq!(share::request(request, owner).as_slice(), data);
+        let request: RequestId<'_> = share::request_id_of(data, owner).expect("it has a request");
+        assert_eq!(share::request_member(request, owner).as_slice(), data);
     }
     if data == share::MARK {
         assert_eq!((holder, token, grant), (None, None, None));
@@ -114,10 +115,10 @@ fn score(score: f64) {
     assert!(deadline.is_none() || token.is_none());
     if let Some(Deadline(at)) = deadline {
         assert!((1..=share::MAX_DEADLINE.0).contains(&at));
-        assert!((share::exact(at) - score.trunc()).abs() < 0.5);
+        assert!((share::integer_to_score(at) - score.trunc()).abs() < 0.5);
     }
     if let Some(token) = token {
-        let exact = share::exact(share::score_of_token(token));
+        let exact = share::integer_to_score(share::score_of_token(token));
         assert_eq!(exact.to_bits(), score.to_bits());
     }
 }

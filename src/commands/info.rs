@@ -72,8 +72,8 @@ fn describe(holders: &Holders, waiters: usize, now: UnixMillis) -> Reply {
         "exclusive"
     };
     let token = |token: Option<Token>| token.map_or(Reply::Nil, reply::token);
-    let age = |token: Token| Reply::Integer(token.age(now));
-    let ttl = |deadline: Option<Deadline>| deadline.map_or(-1, |deadline| deadline.left(now));
+    let age = |token: Token| Reply::Integer(token.age_ms(now));
+    let ttl = |deadline: Option<Deadline>| deadline.map_or(-1, |deadline| deadline.left_ms(now));
     let owners = some.iter().map(|holder| {
         let owner = Reply::Bulk(holder.owner.clone());
         (owner, Reply::unsigned(holder.holds))

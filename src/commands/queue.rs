@@ -60,7 +60,7 @@ fn describe(waiter: &Waiter<BlockedClient>, now: MonotonicMillis) -> Reply {
     };
     let way = match &waiter.wait_state {
         WaitState::Blocked(..) => "block",
-        WaitState::Kept(_) => "queue",
+        WaitState::Queued(_) => "queue",
     };
     let limit = limit.map_or(Reply::Nil, |limit| Reply::Integer(limit.get().into()));
     let entry = Reply::fields([

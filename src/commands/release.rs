@@ -7,7 +7,7 @@ use crate::keys::Keys;
 use crate::locks::Locks;
 use crate::reply;
 use arguments::{Options, Word, owner, required};
-use lock::rules::Done;
+use lock::rules::HoldUpdate;
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, KeyUse, Reply, Spec};
 
 /// Releases a lock. A re-entered lock stays held until its hold count reaches zero.
@@ -41,7 +41,7 @@ impl Command<Locks> for Release {
         let now = clocks();
         let engine = &mut module.engine;
         let done = engine.release(&mut keys, lock, owner, token, request, now)?;
-        if done == Done::Yes {
+        if done == HoldUpdate::Applied {
             note_released(ctx, module, &mut keys, lock, owner, now);
         }
         Ok(reply::done(done))

@@ -7,7 +7,7 @@ use crate::locks::Locks;
 use crate::reply;
 use crate::waiter::CommandCaller;
 use arguments::{Options, Word, owner, required, ttl};
-use lock::engine::Lease;
+use lock::engine::RenewRequest;
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, KeyUse, Reply, Spec};
 
 /// Resets the TTL of a lock.
@@ -43,11 +43,11 @@ impl Command<Locks> for Renew {
             return Err(Error::WatchWithoutConnection);
         }
 
-        let lease = Lease {
+        let lease = RenewRequest {
             owner,
             ttl,
             token,
-            watch: watchdog,
+            wants_watchdog: watchdog,
         };
         let (mut keys, lock) = Keys::with_named(ctx, key);
         let caller = CommandCaller::new(ctx, false);

@@ -32,7 +32,7 @@ impl Command<Locks> for SlowLog {
         let options = Options::parse(&mut args, &[Word::Key, Word::Count])?;
 
         let db = ctx.db();
-        let entries = module.engine.monitor.log.entries();
+        let entries = module.engine.monitor.slow_log.entries();
         Ok(Reply::Array(ctx.with_user(|user| {
             entries
                 .filter(|entry| entry.lock.db == db)

@@ -51,7 +51,7 @@ fn describe(key: &[u8], client: ClientId, watch: &Watch, now: MonotonicMillis) -
         ("ttl", Reply::Integer(watch.ttl.millis().cast_signed())),
         (
             "until",
-            Reply::unsigned(watch.until.0.saturating_sub(now.0)),
+            Reply::unsigned(watch.max_hold_end.0.saturating_sub(now.0)),
         ),
     ])
 }

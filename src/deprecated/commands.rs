@@ -9,7 +9,7 @@ use crate::commands::{FIRST, OnPrimary};
 use crate::error::Error;
 use crate::locks::Locks;
 use crate::reply;
-use lock::rules::Done;
+use lock::rules::HoldUpdate;
 use lock::time::Now;
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, Entry, KeySpec, KeyUse, Reply, Spec};
 use quorum::node::Window;
@@ -116,7 +116,7 @@ impl Command<Locks> for Extend {
     fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
         extend::run_with(ctx, args, module, |_, now, has_other_readers| {
             if has_other_readers {
-                reply::done(Done::NotYours)
+                reply::done(HoldUpdate::NotYours)
             } else {
                 extend::no_lock(wall_ms(now))
             }

@@ -8,7 +8,7 @@ use lock::lease::Deadline;
 use lock::permits::Permits;
 use lock::record::{MAX_OWNER_LEN, Owner, Record, RequestId};
 use lock::refusal::Refusal;
-use lock::rules::{Hold, Layout, LockState, Put, Requester, Write};
+use lock::rules::{GrantWrite, Hold, Layout, LockState, RecordWrite, Requester};
 use lock::time::UnixMillis;
 use module_api::{Key, KeyView, Kind, OpenKey};
 
@@ -90,7 +90,7 @@ pub(crate) fn holders(
     };
     let holder = Holder {
         owner: hold.owner.iter().copied().take(MAX_OWNER_LEN).collect(),
-        holds: hold.holds,
+        holds: hold.hold_count,
         permits: Permits::ONE,
         token: hold.token(),
         deadline: hold.deadline,
@@ -157,18 +157,18 @@ pub(super) fn grant(
     owner: Owner<'_>,
     request: Option<RequestId<'_>>,
     token: Token,
-    write: &Write,
+    write: &GrantWrite,
 ) {
     match write {
-        Write::Record(record) => put(key, record),
-        Write::Share(deadline, permits) => {
+        GrantWrite::Record(record) => put(key, record),
+        GrantWrite::Share(deadline, permits) => {
             share_set::add_share(key, owner, request, token, *deadline, *permits);
         }
     }
 }
 
 /// Writes an exclusive lock's encoded record as the key's string value, and sets the key's expiry.
-pub(super) fn put(key: &mut Key<'_>, put: &Put) {
+pub(super) fn put(key: &mut Key<'_>, put: &RecordWrite) {
     key.set(&put.value, put.deadline.map(|Deadline(at)| at));
 }
 

@@ -17,7 +17,7 @@ use lock::lease::Deadline;
 use lock::name::Lock;
 use lock::record::{Owner, OwnerBuf, RequestId, RequestIdBuf};
 use lock::refusal::Refusal;
-use lock::rules::{LockState, Put, Requester, Write};
+use lock::rules::{GrantWrite, LockState, RecordWrite, Requester};
 use lock::time::UnixMillis;
 use lock::watchdog::ClientId;
 use module_api::{Context, Key, Kind, Name, OwnedStr, Str};
@@ -192,12 +192,12 @@ impl Keyspace for Keys<'_> {
         owner: Owner<'_>,
         request: Option<RequestId<'_>>,
         token: Token,
-        write: &Write,
+        write: &GrantWrite,
     ) {
         key::grant(self.key(lock), owner, request, token, write);
     }
 
-    fn put(&mut self, lock: Lock<'_>, put: &Put) {
+    fn put_record(&mut self, lock: Lock<'_>, put: &RecordWrite) {
         key::put(self.key(lock), put);
     }
 
@@ -219,15 +219,15 @@ impl Keyspace for Keys<'_> {
         self.key(lock).delete();
     }
 
-    fn notify(&mut self, lock: Lock<'_>, event: LockEvent) {
+    fn emit_event(&mut self, lock: Lock<'_>, event: LockEvent) {
         match &mut self.open {
             Some(key) if key.is(lock.db, lock.key) => key.notify(name_of(event)),
             _ => self.ctx.notify_later(lock.db, lock.key, name_of(event)),
         }
     }
 
-    fn watch_ended(&mut self, lock: Lock<'_>, owner: Owner<'_>, event: LockEvent) {
-        self.notify(lock, event);
+    fn report_watch_ended(&mut self, lock: Lock<'_>, owner: Owner<'_>, event: LockEvent) {
+        self.emit_event(lock, event);
         let why = match event {
             LockEvent::Lost => "is lost",
             _ => "is no longer renewed (lock.watchdog-max-hold reached)",
@@ -280,11 +280,11 @@ impl Keyspace for Keys<'_> {
             .then(|| redirection(self.ctx, lock.key))
     }
 
-    fn is_enabled(&mut self, user: &[u8]) -> bool {
+    fn is_user_enabled(&mut self, user: &[u8]) -> bool {
         self.ctx.is_enabled(user)
     }
 
-    fn permits(&mut self, user: &[u8], lock: Lock<'_>) -> bool {
+    fn acl_allows(&mut self, user: &[u8], lock: Lock<'_>) -> bool {
         self.ctx.may_write(user, self.key(lock).name())
     }
 }

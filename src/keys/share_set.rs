@@ -11,7 +11,7 @@ use lock::permits::Permits;
 use lock::record::{Owner, OwnerBuf, RequestId, RequestIdBuf};
 use lock::refusal::Refusal;
 use lock::rules::{LockState, Requester, Share, Shares};
-use lock::share::{self, MARK, MAX_DEADLINE, Member, Summary};
+use lock::share::{self, MARK, MAX_DEADLINE, Member, ShareSummary};
 use lock::time::UnixMillis;
 use module_api::{Key, KeyView, Kind, OpenKey, Scores, Side, Value, call};
 
@@ -19,8 +19,8 @@ use module_api::{Key, KeyView, Kind, OpenKey, Scores, Side, Value, call};
 /// and the `p:` members of the others.
 fn lasting(now: UnixMillis) -> Scores {
     Scores {
-        min: share::exact(now.0),
-        max: share::exact(MAX_DEADLINE.0),
+        min: share::integer_to_score(now.0),
+        max: share::integer_to_score(MAX_DEADLINE.0),
         is_open: false,
     }
 }
@@ -29,7 +29,7 @@ fn lasting(now: UnixMillis) -> Scores {
 fn expired(now: UnixMillis) -> Scores {
     Scores {
         min: 0.0,
-        max: share::exact(now.0),
+        max: share::integer_to_score(now.0),
         is_open: true,
     }
 }
@@ -37,15 +37,15 @@ fn expired(now: UnixMillis) -> Scores {
 /// The score range of the holders of several permits whose deadline is at least `from`, and before `until`.
 fn summaries(from: Deadline, until: Deadline) -> Scores {
     Scores {
-        min: Summary::boundary(from),
-        max: Summary::boundary(until),
+        min: ShareSummary::score_boundary(from),
+        max: ShareSummary::score_boundary(until),
         is_open: true,
     }
 }
 
 /// The score range of the token (`t:`) and request id (`r:`) members of the shares that have `token`.
 fn of_token(token: Token) -> Scores {
-    let score = share::exact(share::score_of_token(token));
+    let score = share::integer_to_score(share::score_of_token(token));
     Scores {
         min: score,
         max: score,
@@ -65,7 +65,7 @@ const TOKENS: Scores = Scores {
 fn deadlines() -> Scores {
     Scores {
         min: 0.0,
-        max: share::exact(MAX_DEADLINE.0) + 1.0,
+        max: share::integer_to_score(MAX_DEADLINE.0) + 1.0,
         is_open: true,
     }
 }
@@ -89,25 +89,27 @@ pub(super) fn state<'k>(
     let Some(next_expiry) = next_expiry else {
         return Ok(LockState::Free);
     };
-    let count = requester.counts.then(|| count_permits(set, now));
+    let count = requester
+        .needs_permit_count
+        .then(|| count_permits(set, now));
     let owner = requester.owner;
     let own = share_of(set, owner, now).map(|(deadline, permits)| {
-        let score = set.score(&share::token(owner));
+        let score = set.score(&share::token_member(owner));
         Share {
             token: score.and_then(share::token_of_score),
             deadline,
             permits,
-            is_repeated: score.is_some()
-                && requester
-                    .request
-                    .is_some_and(|request| set.score(&share::request(request, owner)) == score),
+            has_same_request_id: score.is_some()
+                && requester.request_id.is_some_and(|request| {
+                    set.score(&share::request_member(request, owner)) == score
+                }),
         }
     });
     Ok(LockState::Shared(Shares {
-        own,
-        count,
+        own_share: own,
+        permits_in_use: count,
         next_expiry,
-        highest: highest_token(set),
+        highest_token: highest_token(set),
     }))
 }
 
@@ -132,14 +134,14 @@ fn check_mark(set: &KeyView<'_>) -> Result<(), Refusal> {
 
 /// The deadline and permits of `owner`'s share, or `None` if it is missing or expired.
 fn share_of(set: &KeyView<'_>, owner: Owner<'_>, now: UnixMillis) -> Option<(Deadline, Permits)> {
-    let score = set.score(&share::holder(owner))?;
+    let score = set.score(&share::holder_member(owner))?;
     let (deadline, permits) = if let Some(deadline) = share::deadline_of_score(score) {
         (deadline, Permits::ONE)
     } else {
         // Go by the first permit, not by the summary. Expired permits are removed in order, so the share is whole if
         // that one is left. A summary can outlive its permits, and look valid to a server whose clock is behind.
-        let permits = Summary::of_score(score)?.permits;
-        let first = share::permits(token_of(set, owner)?, permits).next()?;
+        let permits = ShareSummary::of_score(score)?.permits;
+        let first = share::permit_members(token_of(set, owner)?, permits).next()?;
         (share::deadline_of_score(set.score(&first)?)?, permits)
     };
     (!deadline.has_expired(now)).then(|| (capped(set, deadline), permits))
@@ -147,7 +149,7 @@ fn share_of(set: &KeyView<'_>, owner: Owner<'_>, now: UnixMillis) -> Option<(Dea
 
 /// The token and permits of `owner`'s share, if it has several.
 fn several_of(set: &KeyView<'_>, owner: Owner<'_>) -> Option<(Token, Permits)> {
-    let summary = Summary::of_score(set.score(&share::holder(owner))?)?;
+    let summary = ShareSummary::of_score(set.score(&share::holder_member(owner))?)?;
     Some((token_of(set, owner)?, summary.permits))
 }
 
@@ -158,13 +160,13 @@ fn lease_of_several(
     deadline: Deadline,
     permits: Permits,
 ) -> impl Iterator<Item = (f64, Member)> {
-    let summary = Summary { deadline, permits };
+    let summary = ShareSummary { deadline, permits };
     // Permits have equal scores, so the server compares their names. It compares the fewest if each is inserted before
     // all others, and removed from the front.
-    share::permits(token, permits)
+    share::permit_members(token, permits)
         .rev()
-        .map(move |permit| (share::exact(deadline.0), permit))
-        .chain([(summary.score(), share::holder(owner))])
+        .map(move |permit| (share::integer_to_score(deadline.0), permit))
+        .chain([(summary.score(), share::holder_member(owner))])
 }
 
 /// Caps a share's deadline at the key's own expiry.
@@ -258,7 +260,7 @@ pub(super) fn holders(
     if some.len() < in_use {
         let lasting = summaries(Deadline(now.0), MAX_DEADLINE);
         set.walk(lasting, Side::Lowest, |_, score| {
-            let permits = Summary::of_score(score).map_or(1, |summary| summary.permits.get());
+            let permits = ShareSummary::of_score(score).map_or(1, |summary| summary.permits.get());
             extra_permits += usize::from(permits - 1);
             true
         });
@@ -314,8 +316,11 @@ fn first_holders(set: &KeyView<'_>, now: UnixMillis, count: usize) -> Vec<(f64, 
         let most = found.len() + count;
         let lasting = summaries(Deadline(now.0), MAX_DEADLINE);
         set.walk(lasting, Side::Lowest, |member, score| {
-            if let Some(summary) = Summary::of_score(score) {
-                found.push((share::exact(summary.deadline.0), Member::from_slice(member)));
+            if let Some(summary) = ShareSummary::of_score(score) {
+                found.push((
+                    share::integer_to_score(summary.deadline.0),
+                    Member::from_slice(member),
+                ));
             }
             found.len() < most
         });
@@ -342,15 +347,15 @@ pub(super) fn add_share(
         // Remove as many expired permits as are added. The usual batch is too small to keep up with abandoned shares.
         drop_batch(set, wall_clock().as_millis(), permits.get().into());
     }
-    let by_token = share::exact(share::score_of_token(token));
+    let by_token = share::integer_to_score(share::score_of_token(token));
     let mut members: Vec<(f64, Member)> = Vec::new();
     if set.kind().is_some() {
         // If the owner held this lock before, remove the member with its old request id. The id is part of the member's
         // name, so `ZADD` would not overwrite it.
-        let request = request.map(|request| share::request(request, owner));
+        let request = request.map(|request| share::request_member(request, owner));
         let mut earlier = members_of_one(set, owner);
         earlier.retain(|member| {
-            share::request_of(member, owner).is_some() && Some(member) != request.as_ref()
+            share::request_id_of(member, owner).is_some() && Some(member) != request.as_ref()
         });
         if !earlier.is_empty() {
             remove(set, &earlier);
@@ -362,10 +367,13 @@ pub(super) fn add_share(
     if permits.are_several() {
         members.extend(lease_of_several(owner, token, deadline, permits));
     } else {
-        members.push((share::exact(deadline.0), share::holder(owner)));
+        members.push((
+            share::integer_to_score(deadline.0),
+            share::holder_member(owner),
+        ));
     }
-    members.push((by_token, share::token(owner)));
-    members.extend(request.map(|request| (by_token, share::request(request, owner))));
+    members.push((by_token, share::token_member(owner)));
+    members.extend(request.map(|request| (by_token, share::request_member(request, owner))));
     add(set, &members);
 }
 
@@ -375,16 +383,22 @@ pub(super) fn renew(set: &mut Key<'_>, owner: Owner<'_>, deadline: Deadline) {
         let members: Vec<_> = lease_of_several(owner, token, deadline, permits).collect();
         add(set, &members);
     } else {
-        add(set, &[(share::exact(deadline.0), share::holder(owner))]);
+        add(
+            set,
+            &[(
+                share::integer_to_score(deadline.0),
+                share::holder_member(owner),
+            )],
+        );
     }
 }
 
 /// Removes `owner`'s share, and deletes the key if no other share is left.
 pub(super) fn remove_share(set: &mut Key<'_>, owner: Owner<'_>) {
     let mut members = members_of_one(set, owner);
-    members.push(share::holder(owner));
+    members.push(share::holder_member(owner));
     if let Some((token, permits)) = several_of(set, owner) {
-        members.extend(share::permits(token, permits));
+        members.extend(share::permit_members(token, permits));
     }
     remove(set, &members);
 }
@@ -392,7 +406,7 @@ pub(super) fn remove_share(set: &mut Key<'_>, owner: Owner<'_>) {
 /// Removes a batch of expired shares. Returns the next deadline, or `None` if no valid share is left.
 fn drop_expired(set: &mut Key<'_>, now: UnixMillis) -> Option<Deadline> {
     let earliest = first(set, deadlines(), Side::Lowest)?;
-    if earliest >= share::exact(now.0) {
+    if earliest >= share::integer_to_score(now.0) {
         return deadline_of(set, earliest);
     }
     drop_batch(set, now, DROPPED_AT_ONCE);
@@ -422,7 +436,7 @@ fn drop_batch(set: &mut Key<'_>, now: UnixMillis, count: usize) {
 
 /// The token of an owner's grant.
 fn token_of(set: &KeyView<'_>, owner: Owner<'_>) -> Option<Token> {
-    set.score(&share::token(owner))
+    set.score(&share::token_member(owner))
         .and_then(share::token_of_score)
 }
 
@@ -459,7 +473,7 @@ fn members_of_one(set: &KeyView<'_>, owner: Owner<'_>) -> Vec<Member> {
 pub(super) fn request_of_share(set: &KeyView<'_>, owner: Owner<'_>) -> Option<RequestIdBuf> {
     members_of_one(set, owner)
         .iter()
-        .find_map(|member| share::request_of(member, owner))
+        .find_map(|member| share::request_id_of(member, owner))
         .map(RequestIdBuf::from)
 }
 

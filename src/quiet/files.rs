@@ -7,8 +7,8 @@ use crate::clock::clocks;
 use crate::locks::Locks;
 use crate::marker::{Marker, beside_aof};
 use crate::token_ceiling::TokenCeiling;
-use lock::failover::trusts_own_file;
-use lock::quiet::Quiet;
+use lock::failover::trusts_own_aof;
+use lock::quiet::QuietTime;
 use lock::time::MonotonicMillis;
 use module_api::Context;
 
@@ -21,11 +21,11 @@ impl Locks {
         quiet.votes_marker = Marker::find(beside_aof(ctx, "quiet-votes"));
         let (ceiling, highest) = TokenCeiling::read(ctx, beside_aof(ctx, "tokens"));
         quiet.token_ceiling = ceiling;
-        self.engine.fence.vote_above(highest.unwrap_or(0));
+        self.engine.fence.raise_vote_floor(highest.unwrap_or(0));
         quiet.is_durable = forgets_nothing(ctx);
         quiet.safe_file = quiet.is_durable.then_some(SafeFile {
             has_all_locks: !quiet.locks_marker.is_on_disk()
-                && trusts_own_file(quiet.needed_replicas, ctx.is_in_cluster()),
+                && trusts_own_aof(quiet.needed_replicas, ctx.is_in_cluster()),
             has_all_votes: !quiet.votes_marker.is_on_disk() && highest.is_some(),
         });
     }
@@ -87,7 +87,7 @@ impl Locks {
         }
     }
 
-    fn markers(&mut self) -> [(&mut Marker, Quiet); 2] {
+    fn markers(&mut self) -> [(&mut Marker, QuietTime); 2] {
         [
             (&mut self.quiet.locks_marker, self.engine.quiet),
             (&mut self.quiet.votes_marker, self.quiet.votes),
@@ -95,8 +95,8 @@ impl Locks {
     }
 }
 
-fn file_may_lack_locks(ctx: Context<'_>, is_durable: bool, quiet: Quiet) -> bool {
-    !is_durable || ctx.is_replica() || quiet.left(clocks()) > 0
+fn file_may_lack_locks(ctx: Context<'_>, is_durable: bool, quiet: QuietTime) -> bool {
+    !is_durable || ctx.is_replica() || quiet.left_ms(clocks()) > 0
 }
 
 /// Whether the AOF may be outdated. After a full sync, or after being enabled, it is outdated until a rewrite succeeds.

@@ -25,7 +25,7 @@ pub(crate) use state::{QuietTimes, Replicas};
 use super::clock::{clocks, monotonic_clock};
 use super::error::Error;
 use super::locks::Locks;
-use lock::failover::may_count_down;
+use lock::failover::may_start_quiet_countdown;
 use lock::lease::Ttl;
 use module_api::Context;
 use settings::{has_needed_replicas, timing};
@@ -37,7 +37,7 @@ impl Locks {
     pub(crate) fn quiet_after_start(&mut self, ctx: Context<'_>) {
         self.find_files(ctx);
         if proof::is_linked(ctx) {
-            self.quiet.failover.synced();
+            self.quiet.failover.on_synced();
         }
         // The server computes its uptime from timestamps in whole seconds, so it can be almost one second too high.
         // Subtract a second, so that the pauses cannot end early.
@@ -53,7 +53,7 @@ impl Locks {
         let now = monotonic_clock().as_millis();
         let votes = &mut self.quiet.votes;
         votes.begin(self.quorum_max_ttl_ms, passed_ms, now);
-        let longest = self.engine.max_ttl.longest(now);
+        let longest = self.engine.max_ttl.longest_lease_ms(now);
         if longest > 0 && !ctx.is_replica() {
             self.quiet.failover.isolation.begin_as_primary();
             let ms = timing(ctx, longest).quiet_ms;
@@ -91,8 +91,8 @@ impl Locks {
             ctx.ask_replicas_to_acknowledge();
         }
         let now = clocks();
-        if may_count_down(self.engine.quiet, now) && has_needed_replicas(ctx) {
-            self.engine.quiet.resume(now.monotonic.as_millis());
+        if may_start_quiet_countdown(self.engine.quiet, now) && has_needed_replicas(ctx) {
+            self.engine.quiet.start_countdown(now.monotonic.as_millis());
         }
         if self.quiet.replicas != Replicas::Irrelevant {
             self.note_majority(ctx);
@@ -112,12 +112,12 @@ impl Locks {
 
     /// Milliseconds until this node may vote again, or 0.
     pub(crate) fn votes_left_ms(&self) -> u64 {
-        self.quiet.votes.left(clocks())
+        self.quiet.votes.left_ms(clocks())
     }
 
     fn end_quiet_of_votes(&mut self) {
         if self.quiet.votes.end() {
-            self.engine.fence.begin(clocks().wall);
+            self.engine.fence.raise_floor_to_now(clocks().wall);
         }
     }
 
@@ -148,7 +148,7 @@ impl Locks {
 /// lock is missing and that no other primary is granting locks.
 pub(crate) fn end_quiet(ctx: Context<'_>, locks: &mut Locks) {
     locks.quiet.failover.isolation.reset();
-    locks.quiet.failover.isolation.vouched_for();
+    locks.quiet.failover.isolation.assume_no_unseen_servers();
     locks.review_replicas(ctx);
     locks.engine.end_quiet();
     locks.end_quiet_of_votes();

@@ -7,7 +7,9 @@
 use super::settings::timing;
 use crate::clock::clocks;
 use crate::locks::Locks;
-use lock::failover::{NewPrimary, OldPrimary, Position, Proof, Rejection, ReplicationId};
+use lock::failover::{
+    NewPrimary, OldPrimary, Proof, ProofRejection, ReplicationId, ReplicationPosition,
+};
 use lock::time::MonotonicMillis;
 use module_api::{Context, SyncRequests};
 use std::ffi::CStr;
@@ -19,10 +21,13 @@ const SEND_FOR_MS: u64 = 10_000;
 impl Locks {
     pub(crate) fn on_promotion(&mut self, ctx: Context<'_>) {
         let now = clocks();
-        let longest = self.engine.max_ttl.longest(now.monotonic.as_millis());
+        let longest = self
+            .engine
+            .max_ttl
+            .longest_lease_ms(now.monotonic.as_millis());
         self.quiet.report.promoted();
         self.begin_quiet(ctx, 0);
-        self.quiet.failover.promoted(timing(ctx, longest), now);
+        self.quiet.failover.on_promotion(timing(ctx, longest), now);
         if longest > 0 && ctx.is_in_cluster() {
             self.quiet.listens_to_cluster = true;
             ctx.listen_to_cluster::<Self>();
@@ -35,17 +40,17 @@ impl Locks {
     pub(crate) fn keep_proof(&mut self, ctx: Context<'_>) {
         SyncRequests::flush(self);
         self.quiet.send_proof_until = None;
-        self.quiet.failover.demoted(OldPrimary {
-            end: position(ctx),
+        self.quiet.failover.on_demotion(OldPrimary {
+            final_position: position(ctx),
             highest_token: self.engine.fence.highest(),
-            is_quiet: self.engine.quiet.left_without_doubt(clocks()) > 0,
+            is_in_quiet_time: self.engine.quiet.left_ignoring_doubt(clocks()) > 0,
             has_max_ttl: self.engine.max_ttl.millis() > 0,
             is_in_transaction: ctx.is_in_transaction(),
         });
     }
 
     pub(crate) fn on_primary_link_up(&mut self, ctx: Context<'_>) {
-        self.quiet.failover.synced();
+        self.quiet.failover.on_synced();
         self.send_proof(ctx);
     }
 
@@ -60,17 +65,17 @@ impl Locks {
         if replicas >= Some(self.quiet.needed_replicas.max(1)) {
             self.quiet
                 .failover
-                .saw_majority(self.engine.quiet, clocks());
+                .record_enough_replicas(self.engine.quiet, clocks());
         }
     }
 
     /// Returns this demoted primary's `Proof`, with which its successor can verify that no lock is missing.
-    pub(crate) fn proof(&mut self, ctx: Context<'_>) -> Result<Proof, Rejection> {
+    pub(crate) fn proof(&mut self, ctx: Context<'_>) -> Result<Proof, ProofRejection> {
         let (failover, now) = (&mut self.quiet.failover, clocks());
-        if failover.proof(now) == Err(Rejection::NotFollowing) && is_linked(ctx) {
-            failover.follows(replication_id(ctx, c"master_replid"), now);
+        if failover.issue_proof(now) == Err(ProofRejection::NotFollowing) && is_linked(ctx) {
+            failover.record_followed_primary(replication_id(ctx, c"master_replid"), now);
         }
-        failover.proof(now)
+        failover.issue_proof(now)
     }
 
     /// Records which primary this demoted server replicates from, once the link is up. In a cluster, also sends the new
@@ -99,24 +104,27 @@ impl Locks {
         &mut self,
         ctx: Context<'_>,
         proof: &Proof,
-    ) -> Result<(), Rejection> {
+    ) -> Result<(), ProofRejection> {
         if ctx.is_replica() {
-            return Err(Rejection::NotPromoted);
+            return Err(ProofRejection::NotPromoted);
         }
-        if self.engine.quiet.left(clocks()) == 0 {
+        if self.engine.quiet.left_ms(clocks()) == 0 {
             return Ok(());
         }
         self.note_majority(ctx);
         let first_own_byte = number(ctx, c"second_repl_offset").unwrap_or(0);
         let new = NewPrimary {
             id: replication_id(ctx, c"master_replid"),
-            inherited: Position {
+            inherited_position: ReplicationPosition {
                 id: replication_id(ctx, c"master_replid2"),
                 offset: first_own_byte.saturating_sub(1),
             },
         };
         let fence = &mut self.engine.fence;
-        let verdict = self.quiet.failover.accept(proof, new, fence, clocks());
+        let verdict = self
+            .quiet
+            .failover
+            .verify_proof(proof, new, fence, clocks());
         self.quiet.report.log_verdict(ctx, verdict);
         verdict?;
         self.engine.end_quiet();
@@ -133,8 +141,8 @@ pub(super) fn is_linked(ctx: Context<'_>) -> bool {
 }
 
 /// This server's replication id and current offset.
-pub(super) fn position(ctx: Context<'_>) -> Position {
-    Position {
+pub(super) fn position(ctx: Context<'_>) -> ReplicationPosition {
+    ReplicationPosition {
         id: replication_id(ctx, c"master_replid"),
         offset: number(ctx, c"master_repl_offset").unwrap_or(u64::MAX),
     }

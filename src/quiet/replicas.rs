@@ -1,12 +1,12 @@
 //! Detects whether this primary may have been replaced while it was cut off from its replicas, by feeding its
-//! replication state to [`lock::failover::Isolation`].
+//! replication state to [`lock::failover::IsolationTracker`].
 
 use super::proof::{number, position};
 use super::settings::timing;
 use super::state::Replicas;
 use crate::clock::clocks;
 use crate::locks::Locks;
-use lock::failover::{Position, Replication, ReplicationId};
+use lock::failover::{ReplicationId, ReplicationPosition, ReplicationState};
 use module_api::{Context, SyncRequests};
 use std::ffi::CString;
 
@@ -18,11 +18,14 @@ impl Locks {
         let seen = self.replication(ctx);
         let (isolation, now) = (&mut self.quiet.failover.isolation, clocks());
         let doubt = if let Some(seen) = &seen {
-            let longest = self.engine.max_ttl.longest(now.monotonic.as_millis());
-            isolation.review(seen, || timing(ctx, longest), now)
+            let longest = self
+                .engine
+                .max_ttl
+                .longest_lease_ms(now.monotonic.as_millis());
+            isolation.update_doubt(seen, || timing(ctx, longest), now)
         } else {
-            // Do not reset `isolation` on a server that has become a replica. `Failover::demoted` still needs that
-            // state to tell whether this server may be missing locks, and resets it afterwards.
+            // Do not reset `isolation` on a server that has become a replica. `FailoverState::on_demotion` still needs
+            // that state to tell whether this server may be missing locks, and resets it afterwards.
             if !ctx.is_replica() {
                 isolation.reset();
             }
@@ -38,28 +41,28 @@ impl Locks {
     /// empty, so the replica's history is unknown, and it may have followed another primary.
     pub(crate) fn note_sync_request(&mut self, id: &[u8], offset: &[u8]) {
         let from = || {
-            Some(Position {
+            Some(ReplicationPosition {
                 id: ReplicationId::parse(str::from_utf8(id).ok()?)?,
                 offset: (str::from_utf8(offset).ok()?.parse::<u64>().ok()?).checked_sub(1)?,
             })
         };
         let isolation = &mut self.quiet.failover.isolation;
-        isolation.asked_to_sync(from(), clocks());
+        isolation.on_sync_request(from(), clocks());
     }
 
     /// Reads the replication state. Returns `None` on a replica, or if `lock.max-ttl` or `min-replicas-to-write` is 0.
-    fn replication(&self, ctx: Context<'_>) -> Option<Replication> {
+    fn replication(&self, ctx: Context<'_>) -> Option<ReplicationState> {
         let is_protected =
             self.quiet.replicas == Replicas::Needed && self.engine.max_ttl.millis() > 0;
         if !is_protected || ctx.is_replica() {
             return None;
         }
         let needed = self.quiet.needed_replicas;
-        Some(Replication {
-            has_majority: number(ctx, c"min_slaves_good_slaves")? >= needed,
-            end: position(ctx),
-            acknowledged: acknowledged_offsets(ctx),
-            needed: usize::try_from(needed).ok()?,
+        Some(ReplicationState {
+            has_needed_replicas: number(ctx, c"min_slaves_good_slaves")? >= needed,
+            position: position(ctx),
+            acknowledged_offsets: acknowledged_offsets(ctx),
+            needed_replicas: usize::try_from(needed).ok()?,
             is_in_cluster: ctx.is_in_cluster(),
         })
     }

@@ -2,8 +2,8 @@
 //! `LOCK.DOCTOR`.
 
 use crate::clock::clocks;
-use lock::failover::Rejection;
-use lock::quiet::{Doubt, Quiet};
+use lock::failover::ProofRejection;
+use lock::quiet::{Doubt, QuietTime};
 use module_api::Context;
 use std::mem::{self, discriminant};
 
@@ -23,7 +23,7 @@ pub(crate) enum Reason {
 pub(crate) struct Report {
     was_promoted: bool,
     /// Why the old primary's failover proof failed its latest verification, if it did. Cleared on promotion.
-    rejection: Option<Rejection>,
+    rejection: Option<ProofRejection>,
     /// The reason that was last logged. Reset on promotion.
     logged: Reason,
     /// Whether this server is known to be a quorum node, because it has received a request such as `LOCK.NODE VOTE` or
@@ -43,7 +43,7 @@ impl Report {
 
     /// Logs whether the old primary's failover proof was accepted. In a cluster, a proof is resent many times a second,
     /// so consecutive rejections of the same kind are logged only once.
-    pub(super) fn log_verdict(&mut self, ctx: Context<'_>, verdict: Result<(), Rejection>) {
+    pub(super) fn log_verdict(&mut self, ctx: Context<'_>, verdict: Result<(), ProofRejection>) {
         let before = mem::replace(&mut self.rejection, verdict.err());
         match verdict {
             Ok(()) => {
@@ -57,7 +57,7 @@ impl Report {
     }
 
     /// Builds the text that explains why grants are paused, and how the pause can end.
-    fn explain(&self, reason: Reason, quiet: Quiet) -> String {
+    fn explain(&self, reason: Reason, quiet: QuietTime) -> String {
         if reason == Reason::MayBeReplaced {
             return "it was without its replicas, and those that are back may have followed another primary meanwhile. \
                     If you know that no other server was a primary, LOCK.QUIET END ends the wait."
@@ -87,9 +87,9 @@ impl Report {
         sentences.join(" ")
     }
 
-    pub(crate) fn reason(&self, quiet: Quiet) -> Reason {
+    pub(crate) fn reason(&self, quiet: QuietTime) -> Reason {
         let now = clocks();
-        if quiet.left(now) == 0 {
+        if quiet.left_ms(now) == 0 {
             Reason::NotQuiet
         } else if quiet.is_suspended() {
             Reason::LacksReplicas
@@ -107,7 +107,7 @@ impl Report {
     }
 
     /// The `LOCK.DOCTOR` line that explains why grants are paused. `None` if they are not paused.
-    pub(super) fn advice(&self, quiet: Quiet) -> Option<String> {
+    pub(super) fn advice(&self, quiet: QuietTime) -> Option<String> {
         let reason = self.reason(quiet);
         (reason != Reason::NotQuiet).then(|| {
             let (time, why) = (time_left(quiet, " more"), self.explain(reason, quiet));
@@ -116,12 +116,12 @@ impl Report {
     }
 
     /// The `LOCK.DOCTOR` line for a quorum node whose voting is paused. `None` for any other server.
-    pub(super) fn advice_on_votes(&self, votes: Quiet) -> Option<String> {
+    pub(super) fn advice_on_votes(&self, votes: QuietTime) -> Option<String> {
         Some(format!("This node {}", self.no_votes(votes)?))
     }
 
     /// Logs when this node stops or resumes voting.
-    pub(super) fn log_votes(&mut self, ctx: Context<'_>, votes: Quiet) {
+    pub(super) fn log_votes(&mut self, ctx: Context<'_>, votes: QuietTime) {
         let no_votes = self.no_votes(votes);
         if mem::replace(&mut self.has_logged_no_votes, no_votes.is_some()) != no_votes.is_some() {
             let text = no_votes.as_deref().unwrap_or("votes again");
@@ -129,8 +129,8 @@ impl Report {
         }
     }
 
-    fn no_votes(&self, votes: Quiet) -> Option<String> {
-        let left = votes.left(clocks());
+    fn no_votes(&self, votes: QuietTime) -> Option<String> {
+        let left = votes.left_ms(clocks());
         (self.is_node && left > 0).then(|| {
             format!(
                 "does not vote for {left} ms more, since it may have forgotten locks of its quorum. Stop no other node \
@@ -140,7 +140,7 @@ impl Report {
     }
 
     /// Logs when this primary pauses or resumes granting locks, or when the reason for the pause changes.
-    pub(super) fn log(&mut self, ctx: Context<'_>, quiet: Quiet) {
+    pub(super) fn log(&mut self, ctx: Context<'_>, quiet: QuietTime) {
         let reason = self.reason(quiet);
         if mem::replace(&mut self.logged, reason) == reason {
             return;
@@ -156,11 +156,11 @@ impl Report {
 
 /// Formats the time until grants resume. Returns an empty string if there is no countdown, and the server is only
 /// waiting for its replicas to respond.
-fn time_left(quiet: Quiet, suffix: &str) -> String {
+fn time_left(quiet: QuietTime, suffix: &str) -> String {
     let now = clocks();
-    if quiet.doubt == Some(Doubt::Unconfirmed) && quiet.left_without_doubt(now) == 0 {
+    if quiet.doubt == Some(Doubt::Unconfirmed) && quiet.left_ignoring_doubt(now) == 0 {
         String::new()
     } else {
-        format!(" for {} ms{suffix}", quiet.left(now))
+        format!(" for {} ms{suffix}", quiet.left_ms(now))
     }
 }

@@ -3,7 +3,7 @@
 //! If `CONFIG` is disabled or renamed, each duration falls back to the longer of its default and its startup value.
 
 use crate::doctor::startup::Startup;
-use lock::failover::Timing;
+use lock::failover::FailoverTiming;
 use module_api::Context;
 use std::sync::OnceLock;
 
@@ -22,7 +22,7 @@ const NUMBERS: [&str; 3] = [MAX_LAG, NODE_TIMEOUT, REPLICAS_TO_WRITE];
 /// The pause is `longest_ms` plus the time for which the old primary may keep granting. With `min-replicas-to-write`,
 /// that time is `min-replicas-max-lag` plus two seconds, since the server counts lag in whole seconds and checks it
 /// once a second. In a cluster, `cluster-node-timeout` is used instead if it is longer.
-pub(super) fn timing(ctx: Context<'_>, longest_ms: u64) -> Timing {
+pub(super) fn timing(ctx: Context<'_>, longest_ms: u64) -> FailoverTiming {
     let lag = number(ctx, MAX_LAG, DEFAULT_LAG_S).saturating_add(2);
     let lag_ms = lag.saturating_mul(1_000);
     let others_grant_ms = if ctx.is_in_cluster() {
@@ -30,9 +30,9 @@ pub(super) fn timing(ctx: Context<'_>, longest_ms: u64) -> Timing {
     } else {
         lag_ms
     };
-    Timing {
+    FailoverTiming {
         quiet_ms: longest_ms.saturating_add(others_grant_ms),
-        lag_ms,
+        max_replica_lag_ms: lag_ms,
         needed_replicas: needed_replicas(ctx),
     }
 }

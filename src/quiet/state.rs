@@ -3,8 +3,8 @@
 use super::report::Report;
 use crate::marker::Marker;
 use crate::token_ceiling::TokenCeiling;
-use lock::failover::Failover;
-use lock::quiet::Quiet;
+use lock::failover::FailoverState;
+use lock::quiet::QuietTime;
 use lock::time::MonotonicMillis;
 use module_api::SyncRequests;
 
@@ -13,7 +13,7 @@ use module_api::SyncRequests;
 #[derive(Default)]
 pub(crate) struct QuietTimes {
     /// The pause in quorum voting after a restart or promotion.
-    pub(super) votes: Quiet,
+    pub(super) votes: QuietTime,
     /// What the AOF is known to contain. `Some` only during startup, and only if the settings make the AOF durable.
     pub(super) safe_file: Option<SafeFile>,
     /// Whether startup is complete. Set on the first cron tick, which comes after the data is loaded.
@@ -25,7 +25,7 @@ pub(crate) struct QuietTimes {
     /// The marker file that warns the server, at its next start, that the AOF may lack quorum votes.
     pub(super) votes_marker: Marker,
     pub(super) token_ceiling: TokenCeiling,
-    pub(super) failover: Failover,
+    pub(super) failover: FailoverState,
     pub(super) sync_requests: SyncRequests,
     pub(super) send_proof_until: Option<MonotonicMillis>,
     /// Whether a cluster message receiver is registered, after which the module cannot be unloaded.

@@ -319,9 +319,9 @@ impl<'a> Options<'a> {
             return Err(Error::KeepOverMax(max_keep_ms));
         }
         Ok(if keep_ms == 0 {
-            Wait::GiveUp
+            Wait::LeaveQueue
         } else {
-            Wait::Keep {
+            Wait::Queue {
                 keep_ms,
                 channel: self.channel,
                 poll: self.timeout,

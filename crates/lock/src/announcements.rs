@@ -36,34 +36,34 @@ type Message = SmallVec<[u8; 64]>;
 /// Grant messages that are buffered until their grants are in the AOF.
 #[derive(Debug, Default)]
 pub struct Announcements {
-    held: VecDeque<(Rc<[u8]>, Message)>,
-    /// How many messages at the front of `held` are safe to publish.
-    stored: usize,
-    due: Option<MonotonicMicros>,
+    buffered: VecDeque<(Rc<[u8]>, Message)>,
+    /// How many messages at the front of `buffered` are safe to publish.
+    persisted_count: usize,
+    publish_at: Option<MonotonicMicros>,
 }
 
 impl Announcements {
     pub fn is_empty(&self) -> bool {
-        self.held.is_empty()
+        self.buffered.is_empty()
     }
 
     /// Marks all held messages as safe to publish. The caller guarantees that their grants will be in the AOF before
     /// the timer next fires.
-    pub fn mark_stored(&mut self) {
-        self.stored = self.held.len();
+    pub fn mark_persisted(&mut self) {
+        self.persisted_count = self.buffered.len();
     }
 
-    pub(crate) fn has_stored(&self) -> bool {
-        self.stored > 0
+    pub(crate) fn has_persisted(&self) -> bool {
+        self.persisted_count > 0
     }
 
     /// When the timer should fire to publish the held messages.
     pub fn next_due(&self) -> Option<MonotonicMicros> {
-        self.due
+        self.publish_at
     }
 
     /// Publishes a message now, or buffers it if the server must write the AOF first.
-    pub(crate) fn send(
+    pub(crate) fn publish_or_buffer(
         &mut self,
         keys: &mut impl Keyspace,
         channel: &Rc<[u8]>,
@@ -71,31 +71,32 @@ impl Announcements {
         now: MonotonicMicros,
     ) {
         if keys.has_append_only_file() {
-            self.held.push_back((Rc::clone(channel), message));
-            self.due.get_or_insert(MonotonicMicros(now.0 + RETRY_US));
+            self.buffered.push_back((Rc::clone(channel), message));
+            self.publish_at
+                .get_or_insert(MonotonicMicros(now.0 + RETRY_US));
         } else {
             keys.publish(channel, &message);
         }
     }
 
     /// Publishes up to `count` messages whose grants are in the AOF.
-    pub(crate) fn send_stored(
+    pub(crate) fn publish_persisted(
         &mut self,
         keys: &mut impl Keyspace,
         count: usize,
         now: MonotonicMicros,
     ) {
-        let count = count.min(self.stored);
-        self.stored -= count;
-        for (channel, message) in self.held.drain(..count) {
+        let count = count.min(self.persisted_count);
+        self.persisted_count -= count;
+        for (channel, message) in self.buffered.drain(..count) {
             keys.publish(&channel, &message);
         }
-        self.due = (!self.held.is_empty()).then_some(MonotonicMicros(now.0 + RETRY_US));
+        self.publish_at = (!self.buffered.is_empty()).then_some(MonotonicMicros(now.0 + RETRY_US));
     }
 }
 
 /// Formats the message `id token span`.
-pub(crate) fn message(id: RequestId<'_>, token: Token, span_ms: u64) -> Message {
+pub(crate) fn format_grant_message(id: RequestId<'_>, token: Token, span_ms: u64) -> Message {
     let mut message = Message::from_slice(id.bytes());
     for number in [token.get(), span_ms] {
         message.push(b' ');

@@ -15,8 +15,8 @@
 //! - A cycle that is closed by a grant, instead of a request, triggers no search.
 //! - The search gives up after [`MAX_STEPS`] steps.
 
-use super::delivery::Undelivered;
-use super::holders::Holder;
+use super::delivery::UndeliveredHold;
+use super::holders::CachedHolder;
 use super::keyspace::Keyspace;
 use super::name::LockName;
 use super::queue::sharers::WaitingSharers;
@@ -27,7 +27,8 @@ use super::time::UnixMillis;
 use super::users::User;
 use std::collections::{HashSet, VecDeque};
 
-/// The step budget of one search. Visiting a `Wait` costs one step, as does checking an owner in `waiting_sharers`.
+/// The step budget of one search. Visiting a `PendingWait` costs one step, as does checking an owner in
+/// `waiting_sharers`.
 pub(super) const MAX_STEPS: usize = 500;
 
 /// The maximum number of shared locks that the pre-check `may_be_waited_for` reads. If more would have to be read, the
@@ -46,30 +47,30 @@ pub(super) struct NewWaiter<'a> {
 }
 
 /// An entry of the search's work list: an owner and a lock that it waits for.
-struct Wait {
+struct PendingWait {
     owner: OwnerBuf,
     lock: LockName,
     /// The queue position, or `None` for the new request, which would join at the end.
-    place: Option<Ticket>,
+    ticket: Option<Ticket>,
     mode: Mode,
-    /// The index in `Search::steps` of the edge that led to this owner.
-    after: Option<usize>,
+    /// The index in `CycleSearch::edges` of the edge that led to this owner.
+    previous_edge: Option<usize>,
 }
 
 /// An edge of the wait-for graph: `owner` waits for `lock`, and `holder` holds that lock or is ahead in its queue.
-struct Step {
+struct Edge {
     owner: OwnerBuf,
     lock: LockName,
     holder: OwnerBuf,
-    is_behind: bool,
-    after: Option<usize>,
+    is_queued_behind: bool,
+    previous_edge: Option<usize>,
 }
 
 /// Describes the cycle that a request for `locks` would close. Returns `None` if the search finds no cycle within
 /// `max_steps` steps.
-pub(super) fn cycle<C: Client>(
+pub(super) fn find_cycle<C: Client>(
     table: &WaitTable<C>,
-    undelivered: &[Undelivered],
+    undelivered: &[UndeliveredHold],
     keys: &mut impl Keyspace,
     new_waiter: &NewWaiter<'_>,
     locks: &[LockName],
@@ -78,27 +79,29 @@ pub(super) fn cycle<C: Client>(
     if !may_be_waited_for(table, keys, new_waiter) {
         return None;
     }
-    let mut search = Search {
+    let mut search = CycleSearch {
         table,
         undelivered,
         new_waiter,
-        steps: Vec::new(),
-        seen: HashSet::new(),
-        waits: VecDeque::new(),
-        left: max_steps,
+        edges: Vec::new(),
+        visited_owners: HashSet::new(),
+        pending_waits: VecDeque::new(),
+        steps_left: max_steps,
     };
-    search.waits.extend(locks.iter().map(|lock| Wait {
-        owner: new_waiter.owner.clone(),
-        lock: lock.clone(),
-        place: None,
-        mode: new_waiter.mode,
-        after: None,
-    }));
+    search
+        .pending_waits
+        .extend(locks.iter().map(|lock| PendingWait {
+            owner: new_waiter.owner.clone(),
+            lock: lock.clone(),
+            ticket: None,
+            mode: new_waiter.mode,
+            previous_edge: None,
+        }));
     search.run(keys)
 }
 
 /// Formats the text of the `DEADLOCK` error for an owner that would wait for a lock that it holds itself.
-pub(super) fn own_cycle(owner: Owner<'_>, lock: &[u8]) -> String {
+pub(super) fn describe_self_deadlock(owner: Owner<'_>, lock: &[u8]) -> String {
     let owner = printable(owner.bytes());
     format!("{owner} waits for {} held by {owner}", printable(lock))
 }
@@ -113,67 +116,71 @@ fn may_be_waited_for<C: Client>(
     keys: &mut impl Keyspace,
     new_waiter: &NewWaiter<'_>,
 ) -> bool {
-    let mut shared = table.holders().shared();
-    table.holders().has(new_waiter.owner)
+    let mut shared = table.holders().shared_with_writer();
+    table.holders().holds_exclusively(new_waiter.owner)
         || shared.len() > MAX_SHARED_CHECKED
         || shared.any(|lock| has_share(keys, lock, new_waiter.owner, new_waiter.now))
 }
 
 fn has_share(keys: &mut impl Keyspace, lock: &LockName, owner: &OwnerBuf, now: UnixMillis) -> bool {
     let requester = Requester::of(owner.as_owner());
-    matches!(keys.state(lock.as_lock(), requester, now), Ok(LockState::Shared(shares)) if shares.own.is_some())
+    matches!(keys.state(lock.as_lock(), requester, now), Ok(LockState::Shared(shares)) if shares.own_share.is_some())
 }
 
-struct Search<'a, C: Client> {
+struct CycleSearch<'a, C: Client> {
     table: &'a WaitTable<C>,
-    undelivered: &'a [Undelivered],
+    undelivered: &'a [UndeliveredHold],
     new_waiter: &'a NewWaiter<'a>,
-    steps: Vec<Step>,
+    edges: Vec<Edge>,
     /// The owners that the search has already visited.
-    seen: HashSet<OwnerBuf>,
-    waits: VecDeque<Wait>,
+    visited_owners: HashSet<OwnerBuf>,
+    pending_waits: VecDeque<PendingWait>,
     /// What is left of the step budget.
-    left: usize,
+    steps_left: usize,
 }
 
-impl<C: Client> Search<'_, C> {
+impl<C: Client> CycleSearch<'_, C> {
     /// Searches breadth first for a path back to the requester, and describes the cycle if it finds one.
     fn run(&mut self, keys: &mut impl Keyspace) -> Option<String> {
-        while let Some(wait) = self.waits.pop_front() {
-            self.left = self.left.checked_sub(1)?;
+        while let Some(wait) = self.pending_waits.pop_front() {
+            self.steps_left = self.steps_left.checked_sub(1)?;
             let before = self
                 .table
-                .nearest_several_before(&wait.lock, wait.place)
+                .multi_key_waiters_ahead(&wait.lock, wait.ticket)
                 .map(|waiter| &waiter.owner)
-                .take(self.left)
+                .take(self.steps_left)
                 .find(|owner| **owner != wait.owner && *owner != self.new_waiter.owner)
                 .cloned();
-            if wait.place.is_none() || before.is_none() {
+            if wait.ticket.is_none() || before.is_none() {
                 for holder in self.holders(&wait, keys) {
-                    if !self.is_returned(&wait.lock, &holder) && self.lead_to(&wait, &holder, false)
+                    if !self.is_hold_undelivered(&wait.lock, &holder)
+                        && self.follow_edge(&wait, &holder, false)
                     {
-                        return Some(self.describe());
+                        return Some(self.describe_cycle());
                     }
                 }
             }
             if let Some(before) = before {
-                self.lead_to(&wait, &before, true);
+                self.follow_edge(&wait, &before, true);
             }
         }
         None
     }
 
     /// Whether `owner`'s hold is about to be released because its client disconnected before the reply.
-    fn is_returned(&self, lock: &LockName, owner: &OwnerBuf) -> bool {
+    fn is_hold_undelivered(&self, lock: &LockName, owner: &OwnerBuf) -> bool {
         let mut holds = self.undelivered.iter();
-        holds.any(|hold| hold.place.is_none() && hold.lock == *lock && hold.owner == *owner)
+        holds.any(|hold| {
+            hold.keep_ms_and_rank.is_none() && hold.lock == *lock && hold.owner == *owner
+        })
     }
 
     /// The holders of the lock that could be part of a cycle.
-    fn holders(&mut self, wait: &Wait, keys: &mut impl Keyspace) -> Vec<OwnerBuf> {
-        if wait.place.is_some()
+    fn holders(&mut self, wait: &PendingWait, keys: &mut impl Keyspace) -> Vec<OwnerBuf> {
+        if wait.ticket.is_some()
             && !keys.can_read_other_keys()
-            && let Some(Holder::One(owner, _)) = self.table.holder(&wait.lock, self.new_waiter.now)
+            && let Some(CachedHolder::Exclusive(owner, _)) =
+                self.table.holder(&wait.lock, self.new_waiter.now)
         {
             return vec![owner.clone()];
         }
@@ -188,23 +195,24 @@ impl<C: Client> Search<'_, C> {
                 // it. Other requests add no edges to the holders. A `LIMIT` request, for example, only needs enough of
                 // them to release, so an edge to a particular one could report a false deadlock.
                 let is_kept = matches!(wait.mode, Mode::Exclusive { .. })
-                    || self.table.is_behind_exclusive(&wait.lock, wait.place);
+                    || self.table.is_behind_exclusive(&wait.lock, wait.ticket);
                 if !is_kept {
                     return Vec::new();
                 }
-                if shares.own.is_some() {
+                if shares.own_share.is_some() {
                     return vec![self.new_waiter.owner.clone()];
                 }
-                let known = self.table.take_sharers(&wait.lock, shares.highest);
+                let known = self.table.take_sharers(&wait.lock, shares.highest_token);
                 let sharers = self.waiting_sharers(&wait.lock, known, keys);
                 // If the search ran out of steps, `sharers` may be stale, and list owners that have released the lock.
                 // Following those could report a false deadlock.
-                let owners = if self.left > 0 {
+                let owners = if self.steps_left > 0 {
                     sharers.owners.clone()
                 } else {
                     Vec::new()
                 };
-                self.table.note_sharers(&wait.lock, shares.highest, sharers);
+                self.table
+                    .cache_sharers(&wait.lock, shares.highest_token, sharers);
                 owners
             }
             _ => Vec::new(),
@@ -224,65 +232,80 @@ impl<C: Client> Search<'_, C> {
     ) -> WaitingSharers {
         let (table, now) = (self.table, self.new_waiter.now);
         let waits = |owner: &OwnerBuf| table.waits_of(owner).next().is_some();
-        let WaitingSharers { mut owners, next } = known;
+        let WaitingSharers {
+            mut owners,
+            next_ticket: next,
+        } = known;
         owners.retain(waits);
         let limit = (owners.len() + table.len_from(next)).min(table.len());
-        if let Some(mut owners) = keys.sharers(lock.as_lock(), limit.min(self.left), now) {
-            self.left -= owners.len();
+        if let Some(mut owners) = keys.sharers(lock.as_lock(), limit.min(self.steps_left), now) {
+            self.steps_left -= owners.len();
             owners.retain(waits);
-            let next = table.end();
-            return WaitingSharers { owners, next };
+            let next = table.end_ticket();
+            return WaitingSharers {
+                owners,
+                next_ticket: next,
+            };
         }
-        let Some(left) = self.left.checked_sub(owners.len()) else {
-            self.left = 0;
-            return WaitingSharers { owners, next };
+        let Some(left) = self.steps_left.checked_sub(owners.len()) else {
+            self.steps_left = 0;
+            return WaitingSharers {
+                owners,
+                next_ticket: next,
+            };
         };
-        self.left = left;
+        self.steps_left = left;
         owners.retain(|owner| has_share(keys, lock, owner, now));
         let mut seen: HashSet<OwnerBuf> = owners.iter().cloned().collect();
         for (next, owner) in table.owners_from(next) {
             if seen.insert(owner.clone()) {
-                let Some(left) = self.left.checked_sub(1) else {
-                    return WaitingSharers { owners, next };
+                let Some(left) = self.steps_left.checked_sub(1) else {
+                    return WaitingSharers {
+                        owners,
+                        next_ticket: next,
+                    };
                 };
-                self.left = left;
+                self.steps_left = left;
                 if has_share(keys, lock, owner, now) {
                     owners.push(owner.clone());
                 }
             }
         }
-        let next = table.end();
-        WaitingSharers { owners, next }
+        let next = table.end_ticket();
+        WaitingSharers {
+            owners,
+            next_ticket: next,
+        }
     }
 
     /// Adds an edge from `wait` to `holder`, and extends the search to the locks that `holder` waits for. Returns true
     /// if `holder` is the requester, which closes a cycle.
-    fn lead_to(&mut self, wait: &Wait, holder: &OwnerBuf, is_behind: bool) -> bool {
-        let number = self.steps.len();
+    fn follow_edge(&mut self, wait: &PendingWait, holder: &OwnerBuf, is_behind: bool) -> bool {
+        let number = self.edges.len();
         let is_requester = *holder == *self.new_waiter.owner;
-        self.steps.push(Step {
+        self.edges.push(Edge {
             owner: wait.owner.clone(),
             lock: wait.lock.clone(),
             holder: holder.clone(),
-            is_behind,
-            after: wait.after,
+            is_queued_behind: is_behind,
+            previous_edge: wait.previous_edge,
         });
-        if is_requester || !self.seen.insert(holder.clone()) {
+        if is_requester || !self.visited_owners.insert(holder.clone()) {
             return is_requester;
         }
         let db = wait.lock.db;
-        for (lock, place) in self.table.waits_of(holder).take(self.left) {
+        for (lock, place) in self.table.waits_of(holder).take(self.steps_left) {
             if let Some(waiter) = self.table.waiter(place)
                 && lock.db == db
                 && !self.table.deferred.contains(&place)
                 && waiter.user.name() == self.new_waiter.user.name()
             {
-                self.waits.push_back(Wait {
+                self.pending_waits.push_back(PendingWait {
                     owner: holder.clone(),
                     lock: lock.clone(),
-                    place: Some(place),
+                    ticket: Some(place),
                     mode: waiter.mode,
-                    after: Some(number),
+                    previous_edge: Some(number),
                 });
             }
         }
@@ -290,18 +313,22 @@ impl<C: Client> Search<'_, C> {
     }
 
     /// Describes the cycle that the last step closed.
-    fn describe(&self) -> String {
+    fn describe_cycle(&self) -> String {
         let mut cycle = Vec::new();
-        let mut next = self.steps.len().checked_sub(1);
-        while let Some(step) = next.and_then(|number| self.steps.get(number)) {
+        let mut next = self.edges.len().checked_sub(1);
+        while let Some(step) = next.and_then(|number| self.edges.get(number)) {
             cycle.push(format!(
                 "{} waits for {} {} {}",
                 printable(step.owner.as_owner().bytes()),
                 printable(&step.lock.key),
-                if step.is_behind { "behind" } else { "held by" },
+                if step.is_queued_behind {
+                    "behind"
+                } else {
+                    "held by"
+                },
                 printable(step.holder.as_owner().bytes())
             ));
-            next = step.after;
+            next = step.previous_edge;
         }
         cycle.reverse();
         if let Some(more) = cycle.len().checked_sub(MAX_STEPS_SHOWN).filter(|&n| n > 0) {

@@ -5,10 +5,10 @@
 //! retry.
 
 use super::fence::Token;
-use super::name::{LockName, Locks};
+use super::name::{LockName, LockNames};
 use super::record::{OwnerBuf, RequestId, RequestIdBuf};
 use super::refusal::Refusal;
-use super::unclaimed::Rank;
+use super::unclaimed::QueueRank;
 use std::cell::Cell;
 use std::rc::Rc;
 
@@ -28,12 +28,12 @@ pub enum WaitResult {
 pub struct Grant {
     pub owner: OwnerBuf,
     pub token: Token,
-    pub(super) locks: Locks,
-    pub(super) request: Option<RequestIdBuf>,
+    pub(super) locks: LockNames,
+    pub(super) request_id: Option<RequestIdBuf>,
     /// Set only for a `QUEUE` request: how many milliseconds its place in the queue is kept between retries, and the
     /// position that it had.
-    pub(super) place: Option<(u64, Rank)>,
-    pub(super) receipt: Receipt,
+    pub(super) keep_ms_and_rank: Option<(u64, QueueRank)>,
+    pub(super) receipt: DeliveryReceipt,
 }
 
 impl Grant {
@@ -46,41 +46,41 @@ impl Grant {
 /// A shared flag that records whether a grant reached any client. If the same request was sent on two connections, both
 /// replies report the same hold and share this flag. The grant is undone only if neither reply is delivered.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Receipt(Rc<Cell<bool>>);
+pub(super) struct DeliveryReceipt(Rc<Cell<bool>>);
 
-impl Receipt {
+impl DeliveryReceipt {
     /// Creates a flag that is already set, for a hold that a client may know about and that must never be undone.
     pub(super) fn delivered() -> Self {
         Self(Rc::new(Cell::new(true)))
     }
 
     /// Whether this is the last reply that shares the receipt, and the grant has not been marked as delivered.
-    fn is_void(&self) -> bool {
+    fn is_last_and_undelivered(&self) -> bool {
         Rc::strong_count(&self.0) == 1 && !self.0.get()
     }
 }
 
 /// A hold whose grant reached no client, for example because the connection closed first.
 #[derive(Debug)]
-pub(super) struct Undelivered {
+pub(super) struct UndeliveredHold {
     pub(super) lock: LockName,
     pub(super) owner: OwnerBuf,
     pub(super) token: Token,
-    pub(super) request: Option<RequestIdBuf>,
-    pub(super) place: Option<(u64, Rank)>,
+    pub(super) request_id: Option<RequestIdBuf>,
+    pub(super) keep_ms_and_rank: Option<(u64, QueueRank)>,
 }
 
 /// Tracks grants whose replies have not been sent yet. The server sends those replies before its event loop next
 /// sleeps.
 #[derive(Debug, Default)]
-pub(super) struct InFlight {
+pub(super) struct InFlightGrants {
     count: usize,
     /// The grants that a retry received while `count` was above zero, by token and request id. The client knows of such
     /// a grant, so it must not be undone even if the original reply is never sent.
-    repeated: Vec<(Token, RequestIdBuf)>,
+    received_by_retry: Vec<(Token, RequestIdBuf)>,
 }
 
-impl InFlight {
+impl InFlightGrants {
     /// Counts one more pending reply.
     pub(super) fn add(&mut self) {
         self.count += 1;
@@ -88,40 +88,40 @@ impl InFlight {
 
     /// Records that a retry received the grant. The grant then counts as delivered, even if the original connection has
     /// closed.
-    pub(super) fn repeat(&mut self, token: Token, request: RequestId<'_>) {
+    pub(super) fn record_retry(&mut self, token: Token, request: RequestId<'_>) {
         if self.count > 0 {
-            self.repeated.push((token, request.into()));
+            self.received_by_retry.push((token, request.into()));
         }
     }
 
     /// Stops tracking a grant. Returns its holds for undoing if no client has received the grant, and no other pending
     /// reply carries it.
-    pub(super) fn remove(&mut self, grant: Grant) -> impl Iterator<Item = Undelivered> {
-        let is_repeated = grant.request.as_ref().is_some_and(|request| {
-            self.repeated
+    pub(super) fn remove(&mut self, grant: Grant) -> impl Iterator<Item = UndeliveredHold> {
+        let is_repeated = grant.request_id.as_ref().is_some_and(|request| {
+            self.received_by_retry
                 .iter()
                 .any(|(token, other)| *token == grant.token && other == request)
         });
         self.count = self.count.saturating_sub(1);
         if self.count == 0 {
-            self.repeated.clear();
+            self.received_by_retry.clear();
         }
-        let is_lost = grant.receipt.is_void() && !is_repeated;
+        let is_lost = grant.receipt.is_last_and_undelivered() && !is_repeated;
         let Grant {
             owner,
             token,
             locks,
-            request,
-            place,
+            request_id: request,
+            keep_ms_and_rank: place,
             ..
         } = grant;
-        let locks = if is_lost { locks } else { Locks::new() };
-        locks.into_iter().map(move |lock| Undelivered {
+        let locks = if is_lost { locks } else { LockNames::new() };
+        locks.into_iter().map(move |lock| UndeliveredHold {
             lock,
             owner: owner.clone(),
             token,
-            request: request.clone(),
-            place,
+            request_id: request.clone(),
+            keep_ms_and_rank: place,
         })
     }
 }

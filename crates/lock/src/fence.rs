@@ -4,10 +4,10 @@
 //! That needs one integer per server, and no key that outlives its lock. Because they follow the clock, tokens normally
 //! keep rising across restarts, failovers and lost writes.
 //!
-//! A [quorum node](Fence::mint_from) also tracks the highest token per lock, in hash buckets. A coordinator proposes
-//! one token to all nodes, and each node raises it if it is too low. With only a server-wide value, traffic on other
-//! locks would make most proposals from a slightly slow clock too low, and the nodes would rarely agree on the first
-//! try.
+//! A [quorum node](TokenGenerator::mint_for_vote) also tracks the highest token per lock, in hash buckets. A
+//! coordinator proposes one token to all nodes, and each node raises it if it is too low. With only a server-wide
+//! value, traffic on other locks would make most proposals from a slightly slow clock too low, and the nodes would
+//! rarely agree on the first try.
 //!
 //! A token can still fall after a restart or failover, if the server's clock is behind the lock's previous token. See
 //! `docs/contributing/design/locks.md`.
@@ -39,15 +39,16 @@ impl Token {
 
     /// Milliseconds from the grant to `now`. This treats the token as the grant's timestamp. The result is too low if
     /// tokens were ahead of the clock, for example because the clock was set back.
-    pub fn age(self, now: UnixMillis) -> i64 {
+    pub fn age_ms(self, now: UnixMillis) -> i64 {
         now.0
             .saturating_sub(UnixMicros(self.0).as_millis().0)
             .max(0)
     }
 }
 
-/// How far ahead of the clock a stored token may be for `Fence::observe` to record it: ten seconds, in microseconds.
-/// `Fence::mint` then returns higher tokens. The margin allows for a clock that was set back across a restart.
+/// How far ahead of the clock a stored token may be for `TokenGenerator::observe` to record it: ten seconds, in
+/// microseconds. `TokenGenerator::mint` then returns higher tokens. The margin allows for a clock that was set back
+/// across a restart.
 ///
 /// Without a limit, anyone with write access to one key could forge a record and push all tokens far ahead. After a
 /// restart tokens would fall back to the clock, and systems that check them would reject valid writes.
@@ -58,19 +59,19 @@ const MAX_PROPOSED_AHEAD: u64 = 24 * 60 * 60 * 1_000_000;
 
 /// The source of tokens: one for the whole server.
 #[derive(Clone, Debug, Default)]
-pub struct Fence {
+pub struct TokenGenerator {
     highest: u64,
-    /// The highest token that `voted` has recorded.
+    /// The highest token that `record_vote` has recorded.
     highest_voted: u64,
     /// The highest tokens, by key hash. Only quorum nodes need this, so it is created on first use.
-    by_lock: Option<ByLock>,
+    highest_by_lock: Option<HighestByLock>,
 }
 
 /// The highest token per lock, on a quorum node. Locks are grouped into buckets by key hash, and each bucket stores one
 /// token. Locks in the same bucket raise each other's tokens. The hash has a fixed seed, so nodes that run the same
 /// build have the same collisions, and can still agree on a token.
 #[derive(Clone, Debug, Default)]
-struct ByLock {
+struct HighestByLock {
     highest: HashMap<u64, u64>,
     /// A lower bound for all buckets, which covers tokens whose lock is unknown.
     floor: u64,
@@ -79,26 +80,26 @@ struct ByLock {
 /// The number of buckets. More buckets mean fewer collisions between locks, but more memory.
 const NUMBERS: u64 = 4_096;
 
-impl ByLock {
-    fn number(lock: Lock<'_>) -> u64 {
+impl HighestByLock {
+    fn bucket_of(lock: Lock<'_>) -> u64 {
         FixedState::default().hash_one(lock.key) % NUMBERS
     }
 
     fn highest(&self, lock: Lock<'_>) -> u64 {
-        let highest = self.highest.get(&Self::number(lock));
+        let highest = self.highest.get(&Self::bucket_of(lock));
         highest.map_or(self.floor, |highest| self.floor.max(*highest))
     }
 
     /// Raises the lock's bucket to `token`, unless the token is so far ahead of `now` that it is treated as forged.
-    fn note(&mut self, lock: Lock<'_>, token: Token, now: UnixMicros) {
-        if !Fence::is_forged(token, now) {
-            let highest = self.highest.entry(Self::number(lock)).or_default();
+    fn raise_bucket(&mut self, lock: Lock<'_>, token: Token, now: UnixMicros) {
+        if !TokenGenerator::is_forged(token, now) {
+            let highest = self.highest.entry(Self::bucket_of(lock)).or_default();
             *highest = token.0.max(*highest);
         }
     }
 }
 
-impl Fence {
+impl TokenGenerator {
     /// The value that the next token from [`mint`](Self::mint) must exceed. It starts at 0.
     pub fn highest(&self) -> u64 {
         self.highest
@@ -115,59 +116,64 @@ impl Fence {
     /// Returns the token with which this quorum node grants `lock` to a coordinator. That is the coordinator's
     /// `proposed` token, raised if necessary to exceed the highest token in the lock's hash bucket. Returns `None` if
     /// it would exceed [`Token::MAX`].
-    pub fn mint_from(&mut self, lock: Lock<'_>, proposed: Token, now: UnixMicros) -> Option<Token> {
-        let above = self.by_lock().highest(lock).saturating_add(1);
+    pub fn mint_for_vote(
+        &mut self,
+        lock: Lock<'_>,
+        proposed: Token,
+        now: UnixMicros,
+    ) -> Option<Token> {
+        let above = self.highest_by_lock_mut().highest(lock).saturating_add(1);
         let token = Token::new(proposed.0.max(above))?;
-        self.voted(lock, token, now);
+        self.record_vote(lock, token, now);
         Some(token)
     }
 
     /// Records a token that this quorum node has granted for `lock`, or has read from the stored lock. Ignores a token
     /// that is treated as forged.
-    pub fn voted(&mut self, lock: Lock<'_>, token: Token, now: UnixMicros) {
+    pub fn record_vote(&mut self, lock: Lock<'_>, token: Token, now: UnixMicros) {
         self.observe(token, now);
-        self.by_lock().note(lock, token, now);
+        self.highest_by_lock_mut().raise_bucket(lock, token, now);
         if !Self::is_forged(token, now) {
             self.highest_voted = self.highest_voted.max(token.0);
         }
     }
 
-    /// The highest token that [`voted`](Self::voted) has recorded, or 0 if there is none. This includes tokens read
-    /// from stored locks, which may predate a restart.
+    /// The highest token that [`record_vote`](Self::record_vote) has recorded, or 0 if there is none. This includes
+    /// tokens read from stored locks, which may predate a restart.
     pub fn highest_voted(&self) -> u64 {
         self.highest_voted
     }
 
-    /// Makes all later tokens from `mint_from` exceed `highest`, the upper bound that this node saved before it
+    /// Makes all later tokens from `mint_for_vote` exceed `highest`, the upper bound that this node saved before it
     /// restarted.
-    pub fn vote_above(&mut self, highest: u64) {
+    pub fn raise_vote_floor(&mut self, highest: u64) {
         if highest > 0 {
-            let by_lock = self.by_lock();
+            let by_lock = self.highest_by_lock_mut();
             by_lock.floor = by_lock.floor.max(highest);
         }
     }
 
-    fn by_lock(&mut self) -> &mut ByLock {
-        self.by_lock.get_or_insert_with(|| ByLock {
+    fn highest_by_lock_mut(&mut self) -> &mut HighestByLock {
+        self.highest_by_lock.get_or_insert_with(|| HighestByLock {
             floor: self.highest,
-            ..ByLock::default()
+            ..HighestByLock::default()
         })
     }
 
     /// Records the token of a grant of `lock`, so that later grants of that lock to a quorum coordinator get a higher
     /// one. Does nothing unless this server is a quorum node.
     #[inline]
-    pub fn granted(&mut self, lock: Lock<'_>, token: Token, now: UnixMicros) {
-        if let Some(by_lock) = &mut self.by_lock {
-            by_lock.note(lock, token, now);
+    pub fn record_grant(&mut self, lock: Lock<'_>, token: Token, now: UnixMicros) {
+        if let Some(by_lock) = &mut self.highest_by_lock {
+            by_lock.raise_bucket(lock, token, now);
         }
     }
 
     /// Makes all tokens minted later exceed `now`. A quorum node that may have forgotten its earlier tokens calls this,
     /// so that it does not accept a low token from a coordinator whose clock is behind.
-    pub fn begin(&mut self, now: UnixMicros) {
+    pub fn raise_floor_to_now(&mut self, now: UnixMicros) {
         self.highest = self.highest.max(now.0);
-        if let Some(by_lock) = &mut self.by_lock {
+        if let Some(by_lock) = &mut self.highest_by_lock {
             by_lock.floor = by_lock.floor.max(now.0);
         }
     }
@@ -197,18 +203,18 @@ mod tests {
 
     #[test]
     fn mint_returns_the_unix_time_in_microseconds() {
-        let mut fence = Fence::default();
+        let mut fence = TokenGenerator::default();
         let minted = fence.mint(UnixMicros(1_700_000_000_000_000));
         assert_eq!(minted, Some(token(1_700_000_000_000_000)));
         assert_eq!(
-            token(1_700_000_000_000_000).age(UnixMillis(1_700_000_000_250)),
+            token(1_700_000_000_000_000).age_ms(UnixMillis(1_700_000_000_250)),
             250
         );
     }
 
     #[test]
     fn observe_ignores_a_token_too_far_ahead_of_the_clock() {
-        let mut fence = Fence::default();
+        let mut fence = TokenGenerator::default();
         fence.observe(token(Token::MAX), UnixMicros(5));
         assert_eq!(fence.mint(UnixMicros(5)), Some(token(5)));
         fence.observe(token(MAX_AHEAD + 7), UnixMicros(6));
@@ -222,21 +228,23 @@ mod tests {
 
     #[test]
     fn mint_from_raises_a_proposed_token_above_the_last_token_of_its_lock() {
-        let mut fence = Fence::default();
-        let propose = |fence: &mut Fence, value| fence.mint_from(LOCK, token(value), UnixMicros(1));
+        let mut fence = TokenGenerator::default();
+        let propose = |fence: &mut TokenGenerator, value| {
+            fence.mint_for_vote(LOCK, token(value), UnixMicros(1))
+        };
         assert_eq!(propose(&mut fence, 7), Some(token(7)));
         assert_eq!(propose(&mut fence, 7), Some(token(8)));
         assert_eq!(propose(&mut fence, 3), Some(token(9)));
-        let other = fence.mint_from(OTHER, token(2), UnixMicros(1));
+        let other = fence.mint_for_vote(OTHER, token(2), UnixMicros(1));
         assert_eq!(other, Some(token(2)));
-        // A local grant (`mint`) of `OTHER` gets 10, which is above all quorum tokens (`mint_from`) so far. The next
-        // quorum token for `OTHER` must exceed that, so it is 11. `LOCK` is unaffected, and goes from 9 to 10.
+        // A local grant (`mint`) of `OTHER` gets 10, which is above all quorum tokens (`mint_for_vote`) so far. The
+        // next quorum token for `OTHER` must exceed that, so it is 11. `LOCK` is unaffected, and goes from 9 to 10.
         assert_eq!(fence.mint(UnixMicros(5)), Some(token(10)));
-        fence.granted(OTHER, token(10), UnixMicros(5));
-        let other = fence.mint_from(OTHER, token(2), UnixMicros(1));
+        fence.record_grant(OTHER, token(10), UnixMicros(5));
+        let other = fence.mint_for_vote(OTHER, token(2), UnixMicros(1));
         assert_eq!(other, Some(token(11)));
         assert_eq!(propose(&mut fence, 3), Some(token(10)));
-        fence.begin(UnixMicros(20));
+        fence.raise_floor_to_now(UnixMicros(20));
         assert_eq!(propose(&mut fence, 3), Some(token(21)));
         // `Token::MAX` is so far ahead of the clock that it counts as forged. It is returned but not recorded, so the
         // next token continues from 21.
@@ -246,15 +254,15 @@ mod tests {
 
     #[test]
     fn first_quorum_token_exceeds_earlier_local_tokens() {
-        let mut fence = Fence::default();
+        let mut fence = TokenGenerator::default();
         assert_eq!(fence.mint(UnixMicros(5)), Some(token(5)));
-        let voted = fence.mint_from(LOCK, token(3), UnixMicros(1));
+        let voted = fence.mint_for_vote(LOCK, token(3), UnixMicros(1));
         assert_eq!(voted, Some(token(6)));
     }
 
     #[test]
     fn mint_exceeds_a_stored_token_that_is_ten_seconds_ahead() {
-        let mut fence = Fence::default();
+        let mut fence = TokenGenerator::default();
         fence.observe(token(10_000_000), UnixMicros(0));
         assert_eq!(fence.mint(UnixMicros(0)), Some(token(10_000_001)));
     }
@@ -263,25 +271,25 @@ mod tests {
     fn voted_records_a_token_up_to_one_day_ahead() {
         const DAY_US: u64 = 86_400_000_000;
         for (voted, recorded) in [(DAY_US, DAY_US), (DAY_US + 1, 0)] {
-            let mut fence = Fence::default();
-            fence.voted(LOCK, token(voted), UnixMicros(0));
+            let mut fence = TokenGenerator::default();
+            fence.record_vote(LOCK, token(voted), UnixMicros(0));
             assert_eq!(fence.highest_voted(), recorded);
-            let next = fence.mint_from(LOCK, Token::MIN, UnixMicros(0));
+            let next = fence.mint_for_vote(LOCK, Token::MIN, UnixMicros(0));
             assert_eq!(next, Some(token(recorded + 1)));
         }
     }
 
     #[test]
     fn quorum_token_exceeds_the_bound_that_was_saved_before_a_restart() {
-        let mut fence = Fence::default();
-        fence.vote_above(7);
-        let next = fence.mint_from(LOCK, token(3), UnixMicros(1));
+        let mut fence = TokenGenerator::default();
+        fence.raise_vote_floor(7);
+        let next = fence.mint_for_vote(LOCK, token(3), UnixMicros(1));
         assert_eq!(next, Some(token(8)));
     }
 
     #[test]
     fn no_token_is_minted_beyond_the_largest_exact_integer() {
-        let mut fence = Fence::default();
+        let mut fence = TokenGenerator::default();
         assert_eq!(fence.mint(UnixMicros(Token::MAX)), Some(token(Token::MAX)));
         assert_eq!(fence.mint(UnixMicros(Token::MAX)), None);
         assert_eq!(fence.mint(UnixMicros(1)), None);
@@ -291,7 +299,7 @@ mod tests {
         /// Tokens rise under random clock jumps and observed tokens.
         #[test]
         fn tokens_rise_despite_clock_jumps(steps in prop::collection::vec((0..2_000u64, prop::option::of(1..3_000u64)), 1..100)) {
-            let mut fence = Fence::default();
+            let mut fence = TokenGenerator::default();
             let mut floor = 0;
             for (now, seen) in steps {
                 if let Some(seen) = seen {

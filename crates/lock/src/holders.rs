@@ -11,24 +11,25 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The cached holder of one lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Holder {
+pub enum CachedHolder {
     /// No holder is known. For example, the lock is free, or other software wrote it with a value that is not a valid
     /// owner name.
     #[default]
     Unknown,
     /// An exclusive holder and its token, which is `None` if other software wrote the lock.
-    One(OwnerBuf, Option<Token>),
+    Exclusive(OwnerBuf, Option<Token>),
     /// The lock is held in shared mode. Its individual holders are not cached.
     Shared,
 }
 
-impl Holder {
+impl CachedHolder {
     pub(super) fn of(state: &LockState<'_>) -> Self {
         match state {
             // For a lock taken with a plain `SET`, the whole value is the holder's name. If that is not a valid owner
             // name, no waiter can be the holder, so the deadlock search does not need to know it.
-            LockState::Exclusive(hold) => Owner::new(&hold.owner)
-                .map_or(Self::Unknown, |owner| Self::One(owner.into(), hold.token())),
+            LockState::Exclusive(hold) => Owner::new(&hold.owner).map_or(Self::Unknown, |owner| {
+                Self::Exclusive(owner.into(), hold.token())
+            }),
             LockState::Shared(_) => Self::Shared,
             LockState::Free => Self::Unknown,
         }
@@ -37,15 +38,15 @@ impl Holder {
     /// The owner of an exclusively held lock.
     pub(super) fn owner(&self) -> Option<&OwnerBuf> {
         match self {
-            Self::One(owner, _) => Some(owner),
+            Self::Exclusive(owner, _) => Some(owner),
             Self::Unknown | Self::Shared => None,
         }
     }
 
     /// Returns the holder in `state` if it may differ from `self`.
-    pub(super) fn changed(&self, state: &LockState<'_>) -> Option<Self> {
+    pub(super) fn updated_from(&self, state: &LockState<'_>) -> Option<Self> {
         let is_same = match (self, state) {
-            (Self::One(owner, token), LockState::Exclusive(hold)) => {
+            (Self::Exclusive(owner, token), LockState::Exclusive(hold)) => {
                 *token == hold.token() && *owner.as_owner().bytes() == *hold.owner
             }
             (Self::Shared, LockState::Shared(_)) | (Self::Unknown, LockState::Free) => true,
@@ -57,65 +58,74 @@ impl Holder {
 
 /// The known holders of contended locks.
 #[derive(Debug, Default)]
-pub(super) struct Holders {
+pub(super) struct HolderIndex {
     /// How many contended locks each owner holds exclusively.
-    exclusive: BTreeMap<OwnerBuf, usize>,
+    exclusive_counts: BTreeMap<OwnerBuf, usize>,
     /// The locks that are held in shared mode and that an exclusive request waits for. Locks with only shared waiters
     /// are left out, since the deadlock search does not visit their holders.
-    shared: BTreeSet<LockName>,
+    shared_with_writer: BTreeSet<LockName>,
 }
 
-impl Holders {
+impl HolderIndex {
     /// Whether `owner` is cached as the exclusive holder of any contended lock.
-    pub(super) fn has(&self, owner: &OwnerBuf) -> bool {
-        self.exclusive.contains_key(owner)
+    pub(super) fn holds_exclusively(&self, owner: &OwnerBuf) -> bool {
+        self.exclusive_counts.contains_key(owner)
     }
 
     /// The shared locks that an exclusive request waits for.
-    pub(super) fn shared(&self) -> impl ExactSizeIterator<Item = &LockName> {
-        self.shared.iter()
+    pub(super) fn shared_with_writer(&self) -> impl ExactSizeIterator<Item = &LockName> {
+        self.shared_with_writer.iter()
     }
 
-    pub(super) fn add(&mut self, name: &LockName, holder: &Holder, has_exclusive_waiter: bool) {
+    pub(super) fn add(
+        &mut self,
+        name: &LockName,
+        holder: &CachedHolder,
+        has_exclusive_waiter: bool,
+    ) {
         match holder {
-            Holder::One(owner, _) => *self.exclusive.entry(owner.clone()).or_default() += 1,
-            _ => self.note_waiters(name, holder, has_exclusive_waiter),
+            CachedHolder::Exclusive(owner, _) => {
+                *self.exclusive_counts.entry(owner.clone()).or_default() += 1
+            }
+            _ => self.set_has_writer(name, holder, has_exclusive_waiter),
         }
     }
 
     /// Updates whether a shared lock has an exclusive waiter.
-    pub(super) fn note_waiters(
+    pub(super) fn set_has_writer(
         &mut self,
         name: &LockName,
-        holder: &Holder,
+        holder: &CachedHolder,
         has_exclusive_waiter: bool,
     ) {
         match holder {
-            Holder::Shared if has_exclusive_waiter => self.shared.insert(name.clone()),
-            Holder::Shared => self.shared.remove(name),
+            CachedHolder::Shared if has_exclusive_waiter => {
+                self.shared_with_writer.insert(name.clone())
+            }
+            CachedHolder::Shared => self.shared_with_writer.remove(name),
             _ => return,
         };
     }
 
-    pub(super) fn remove(&mut self, name: &LockName, holder: &Holder) {
+    pub(super) fn remove(&mut self, name: &LockName, holder: &CachedHolder) {
         match holder {
-            Holder::Unknown => {}
-            Holder::One(owner, _) => {
-                if let Some(count) = self.exclusive.get_mut(owner) {
+            CachedHolder::Unknown => {}
+            CachedHolder::Exclusive(owner, _) => {
+                if let Some(count) = self.exclusive_counts.get_mut(owner) {
                     *count -= 1;
                     if *count == 0 {
-                        self.exclusive.remove(owner);
+                        self.exclusive_counts.remove(owner);
                     }
                 }
             }
-            Holder::Shared => {
-                self.shared.remove(name);
+            CachedHolder::Shared => {
+                self.shared_with_writer.remove(name);
             }
         }
     }
 
     #[cfg(any(test, feature = "models"))]
     pub(super) fn is_empty(&self) -> bool {
-        self.exclusive.is_empty() && self.shared.is_empty()
+        self.exclusive_counts.is_empty() && self.shared_with_writer.is_empty()
     }
 }

@@ -5,7 +5,7 @@ use super::lease::Deadline;
 use super::name::Lock;
 use super::record::{Owner, OwnerBuf, RequestId};
 use super::refusal::Refusal;
-use super::rules::{LockState, Put, Requester, Write};
+use super::rules::{GrantWrite, LockState, RecordWrite, Requester};
 use super::time::UnixMillis;
 use super::watchdog::ClientId;
 
@@ -64,11 +64,11 @@ pub trait Keyspace {
         owner: Owner<'_>,
         request: Option<RequestId<'_>>,
         token: Token,
-        write: &Write,
+        write: &GrantWrite,
     );
 
     /// Overwrites the current holder's record, for example to change its hold count.
-    fn put(&mut self, lock: Lock<'_>, put: &Put);
+    fn put_record(&mut self, lock: Lock<'_>, put: &RecordWrite);
 
     /// Sets the hold count in a hash lock that other software wrote.
     fn set_hash_count(&mut self, lock: Lock<'_>, owner: Owner<'_>, holds: u64);
@@ -86,13 +86,13 @@ pub trait Keyspace {
     fn next_expiry(&mut self, lock: Lock<'_>, now: UnixMillis) -> Option<Deadline>;
 
     /// Emits `event`, and logs that the watchdog has stopped renewing a lease.
-    fn watch_ended(&mut self, lock: Lock<'_>, owner: Owner<'_>, event: LockEvent);
+    fn report_watch_ended(&mut self, lock: Lock<'_>, owner: Owner<'_>, event: LockEvent);
 
     /// Closes a connection to tell its client that a `WATCHDOG` lease is no longer renewed, and logs the reason.
     fn disconnect(&mut self, client: ClientId, reason: &str);
 
     /// Emits a keyspace notification for a lock.
-    fn notify(&mut self, lock: Lock<'_>, event: LockEvent);
+    fn emit_event(&mut self, lock: Lock<'_>, event: LockEvent);
 
     /// Publishes a message on a `QUEUE` waiter's `NOTIFY` channel. The message is either the request id, which prompts
     /// the client to retry, or [the grant itself](crate::announcements).
@@ -112,8 +112,8 @@ pub trait Keyspace {
     fn redirection(&mut self, lock: Lock<'_>) -> Option<Refusal>;
 
     /// Whether an ACL user still exists, and is not known to be disabled.
-    fn is_enabled(&mut self, user: &[u8]) -> bool;
+    fn is_user_enabled(&mut self, user: &[u8]) -> bool;
 
     /// Whether the ACL still allows `user` to read and write the lock's key.
-    fn permits(&mut self, user: &[u8], lock: Lock<'_>) -> bool;
+    fn acl_allows(&mut self, user: &[u8], lock: Lock<'_>) -> bool;
 }

@@ -46,12 +46,12 @@ impl Deadline {
     }
 
     /// Milliseconds that are left of the lease at `now`, 0 when there are none.
-    pub fn left(self, now: UnixMillis) -> i64 {
+    pub fn left_ms(self, now: UnixMillis) -> i64 {
         self.0.saturating_sub(now.0).max(0)
     }
 
     /// The first instant at which the lease has expired, which is the start of the millisecond after the deadline.
-    pub fn end(self) -> UnixMicros {
+    pub fn expires_at(self) -> UnixMicros {
         UnixMillis(self.0.saturating_add(1)).as_micros()
     }
 }
@@ -74,10 +74,10 @@ mod tests {
         let deadline = Ttl::from_millis(10).map(|ttl| ttl.deadline(UnixMillis(100)));
         let deadline = deadline.expect("10 is in range");
         assert!(!deadline.has_expired(UnixMillis(110)));
-        assert_eq!(deadline.left(UnixMillis(110)), 0);
+        assert_eq!(deadline.left_ms(UnixMillis(110)), 0);
         assert!(deadline.has_expired(UnixMillis(111)));
-        assert_eq!(deadline.left(UnixMillis(111)), 0);
-        assert_eq!(deadline.left(UnixMillis(101)), 9);
+        assert_eq!(deadline.left_ms(UnixMillis(111)), 0);
+        assert_eq!(deadline.left_ms(UnixMillis(101)), 9);
     }
 
     #[test]
@@ -91,10 +91,10 @@ mod tests {
             (9_000_000, 0),
         ] {
             let now = UnixMicros(now);
-            assert_eq!(deadline.end().0.saturating_sub(now.0), left);
+            assert_eq!(deadline.expires_at().0.saturating_sub(now.0), left);
             assert_eq!(deadline.has_expired(now.as_millis()), left == 0);
         }
-        assert_eq!(Deadline(-1).end(), UnixMicros(0));
-        assert_eq!(Deadline(i64::MAX).end(), UnixMicros(u64::MAX));
+        assert_eq!(Deadline(-1).expires_at(), UnixMicros(0));
+        assert_eq!(Deadline(i64::MAX).expires_at(), UnixMicros(u64::MAX));
     }
 }

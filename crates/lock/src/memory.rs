@@ -7,7 +7,7 @@ use super::name::Lock;
 use super::permits::Permits;
 use super::record::{Owner, OwnerBuf, RequestId, RequestIdBuf};
 use super::refusal::Refusal;
-use super::rules::{Hold, LockState, Put, Requester, Share, Shares, Write};
+use super::rules::{GrantWrite, Hold, LockState, RecordWrite, Requester, Share, Shares};
 use super::time::UnixMillis;
 use super::watchdog::ClientId;
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ pub enum Value {
 pub struct ShareRow {
     owner: OwnerBuf,
     token: Token,
-    request: Option<RequestIdBuf>,
+    request_id: Option<RequestIdBuf>,
     deadline: Deadline,
     permits: Permits,
 }
@@ -36,7 +36,7 @@ pub struct ShareRow {
     clippy::struct_excessive_bools,
     reason = "independent switches for tests"
 )]
-pub struct Memory {
+pub struct MemoryKeyspace {
     pub keys: BTreeMap<(i32, Vec<u8>), Value>,
     /// The keyspace notifications emitted so far.
     pub events: Vec<LockEvent>,
@@ -47,14 +47,14 @@ pub struct Memory {
     pub is_out_of_memory: bool,
     pub has_append_only_file: bool,
     /// Makes every ACL check on a lock fail.
-    pub permits_nobody: bool,
+    pub acl_denies_all: bool,
     /// The cluster redirections of the keys that another node now serves.
     pub redirections: BTreeMap<Vec<u8>, Refusal>,
     /// The last token of each lock, kept after release to assert that tokens rise.
-    tokens: BTreeMap<(i32, Vec<u8>), Token>,
+    last_tokens: BTreeMap<(i32, Vec<u8>), Token>,
 }
 
-impl Memory {
+impl MemoryKeyspace {
     /// Deletes expired keys and shares. Setting the clock back does not restore them.
     pub fn expire(&mut self, now: UnixMillis) {
         self.keys.retain(|_, value| match value {
@@ -75,7 +75,7 @@ impl Memory {
     }
 }
 
-impl Keyspace for Memory {
+impl Keyspace for MemoryKeyspace {
     fn state(
         &mut self,
         lock: Lock<'_>,
@@ -102,18 +102,19 @@ impl Keyspace for Memory {
             .iter()
             .find(|row| row.owner.as_owner() == requester.owner);
         Ok(LockState::Shared(Shares {
-            own: own.map(|row| Share {
+            own_share: own.map(|row| Share {
                 token: Some(row.token),
                 deadline: row.deadline,
                 permits: row.permits,
-                is_repeated: requester.request.is_some()
-                    && row.request.as_ref().map(RequestIdBuf::as_request) == requester.request,
+                has_same_request_id: requester.request_id.is_some()
+                    && row.request_id.as_ref().map(RequestIdBuf::as_request)
+                        == requester.request_id,
             }),
-            count: requester
-                .counts
+            permits_in_use: requester
+                .needs_permit_count
                 .then(|| rows.iter().map(|row| usize::from(row.permits.get())).sum()),
             next_expiry,
-            highest: rows.iter().map(|row| row.token).max(),
+            highest_token: rows.iter().map(|row| row.token).max(),
         }))
     }
 
@@ -148,17 +149,17 @@ impl Keyspace for Memory {
         owner: Owner<'_>,
         request: Option<RequestId<'_>>,
         token: Token,
-        write: &Write,
+        write: &GrantWrite,
     ) {
-        let last = self.tokens.insert((lock.db, lock.key.to_vec()), token);
+        let last = self.last_tokens.insert((lock.db, lock.key.to_vec()), token);
         assert!(last < Some(token), "the tokens of a lock rise");
         match write {
-            Write::Record(put) => self.put(lock, put),
-            Write::Share(deadline, permits) => {
+            GrantWrite::Record(put) => self.put_record(lock, put),
+            GrantWrite::Share(deadline, permits) => {
                 let row = ShareRow {
                     owner: OwnerBuf::from(owner),
                     token,
-                    request: request.map(RequestIdBuf::from),
+                    request_id: request.map(RequestIdBuf::from),
                     deadline: *deadline,
                     permits: *permits,
                 };
@@ -173,7 +174,7 @@ impl Keyspace for Memory {
         }
     }
 
-    fn put(&mut self, lock: Lock<'_>, put: &Put) {
+    fn put_record(&mut self, lock: Lock<'_>, put: &RecordWrite) {
         self.set(lock, Value::Text(put.value.to_vec(), put.deadline));
     }
 
@@ -203,7 +204,7 @@ impl Keyspace for Memory {
         self.keys.remove(&(lock.db, lock.key.to_vec()));
     }
 
-    fn watch_ended(&mut self, _lock: Lock<'_>, _owner: Owner<'_>, event: LockEvent) {
+    fn report_watch_ended(&mut self, _lock: Lock<'_>, _owner: Owner<'_>, event: LockEvent) {
         self.events.push(event);
     }
 
@@ -211,7 +212,7 @@ impl Keyspace for Memory {
         self.disconnected.push(client);
     }
 
-    fn notify(&mut self, _lock: Lock<'_>, event: LockEvent) {
+    fn emit_event(&mut self, _lock: Lock<'_>, event: LockEvent) {
         self.events.push(event);
     }
 
@@ -236,11 +237,11 @@ impl Keyspace for Memory {
         self.redirections.get(lock.key).cloned()
     }
 
-    fn is_enabled(&mut self, _user: &[u8]) -> bool {
+    fn is_user_enabled(&mut self, _user: &[u8]) -> bool {
         true
     }
 
-    fn permits(&mut self, _user: &[u8], _lock: Lock<'_>) -> bool {
-        !self.permits_nobody
+    fn acl_allows(&mut self, _user: &[u8], _lock: Lock<'_>) -> bool {
+        !self.acl_denies_all
     }
 }

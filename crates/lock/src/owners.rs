@@ -8,9 +8,9 @@ use std::rc::Rc;
 
 /// An index of waiters, sorted by owner. A waiter has one entry for each lock that it waits for.
 #[derive(Debug, Default)]
-pub(super) struct Owners(BTreeSet<(OwnerBuf, LockName, Ticket)>);
+pub(super) struct WaitersByOwner(BTreeSet<(OwnerBuf, LockName, Ticket)>);
 
-impl Owners {
+impl WaitersByOwner {
     pub(super) fn insert(&mut self, owner: &OwnerBuf, lock: &LockName, ticket: Ticket) {
         self.0.insert((owner.clone(), lock.clone(), ticket));
     }
@@ -24,7 +24,7 @@ impl Owners {
     }
 
     /// The locks that `owner` waits for, each with the waiter's ticket.
-    pub(super) fn of(&self, owner: &OwnerBuf) -> impl Iterator<Item = (&LockName, Ticket)> {
+    pub(super) fn waits_of(&self, owner: &OwnerBuf) -> impl Iterator<Item = (&LockName, Ticket)> {
         let first_lock = LockName {
             db: 0,
             key: Rc::from([]),
@@ -36,7 +36,7 @@ impl Owners {
     }
 
     /// The tickets of `owner`'s waiters for `lock`, in order of arrival.
-    pub(super) fn at(&self, owner: &OwnerBuf, lock: &LockName) -> Vec<Ticket> {
+    pub(super) fn tickets_of(&self, owner: &OwnerBuf, lock: &LockName) -> Vec<Ticket> {
         let place = |ticket| (owner.clone(), lock.clone(), ticket);
         let places = self.0.range(place(Ticket::FIRST)..=place(Ticket::LAST));
         places.map(|(.., ticket)| *ticket).collect()

@@ -32,14 +32,14 @@ pub enum Doubt {
 
 /// Tracks why and for how long grants are paused (the quiet time).
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Quiet {
+pub struct QuietTime {
     until: Option<MonotonicMillis>,
-    /// The length of a pause on grants whose countdown is waiting for [`resume`](Self::resume), or 0 if there is no
-    /// such pause.
+    /// The length of a pause on grants whose countdown is waiting for [`start_countdown`](Self::start_countdown), or 0
+    /// if there is no such pause.
     suspended_ms: u64,
     /// The time of the last heartbeat, or `None` if stalls are ignored. Stalls are measured on the wall clock, because
     /// leases expire by that clock.
-    worked_at: Option<UnixMicros>,
+    last_heartbeat: Option<UnixMicros>,
     /// When the pause after the last stall ends.
     recovering_until: Option<MonotonicMillis>,
     /// Set while another primary may have replaced this one. It blocks grants until it is cleared, and
@@ -47,7 +47,7 @@ pub struct Quiet {
     pub doubt: Option<Doubt>,
 }
 
-impl Quiet {
+impl QuietTime {
     /// Records that the server is running, and pauses grants if it has just stalled. Call it several times a second.
     /// `is_replaceable` says whether to guard against a failover during a stall. If it is false, a stall between this
     /// call and the next is ignored.
@@ -61,7 +61,7 @@ impl Quiet {
             self.recovering_until = Some(MonotonicMillis(end));
             self.until = self.until.max(self.recovering_until);
         }
-        self.worked_at = is_replaceable.then_some(now.wall);
+        self.last_heartbeat = is_replaceable.then_some(now.wall);
     }
 
     /// Whether the server stalled recently, so that its view of its replicas may be stale.
@@ -76,7 +76,7 @@ impl Quiet {
     }
 
     /// Milliseconds since the last detected stall ended, or `None` if no stall was detected.
-    pub fn awake_for(self, now: Now) -> Option<u64> {
+    pub fn ms_since_stall(self, now: Now) -> Option<u64> {
         if self.has_stalled(now) {
             return Some(0);
         }
@@ -85,40 +85,40 @@ impl Quiet {
     }
 
     fn has_stalled(self, now: Now) -> bool {
-        self.worked_at
+        self.last_heartbeat
             .is_some_and(|worked_at| now.wall.0.saturating_sub(worked_at.0) > STALL_US)
     }
 
     /// Pauses grants until a lease of `ms` milliseconds that began `passed_ms` ago must have expired, allowing for
     /// clock drift.
     pub fn begin(&mut self, ms: u64, passed_ms: u64, now: MonotonicMillis) {
-        let left = with_drift(ms).saturating_sub(passed_ms);
+        let left = with_drift_margin(ms).saturating_sub(passed_ms);
         self.until = Some(MonotonicMillis(now.0.saturating_add(left)));
         self.suspended_ms = 0;
     }
 
     /// Pauses grants for long enough that leases of up to `ms` milliseconds expire. The countdown starts only when
-    /// [`resume`](Self::resume) is called, once this server has enough replicas. Until then the replicas may still
-    /// follow the old primary, which could keep granting leases.
+    /// [`start_countdown`](Self::start_countdown) is called, once this server has enough replicas. Until then the
+    /// replicas may still follow the old primary, which could keep granting leases.
     pub fn begin_suspended(&mut self, ms: u64) {
         self.until = None;
-        self.suspended_ms = with_drift(ms);
+        self.suspended_ms = with_drift_margin(ms);
     }
 
-    /// Whether grants are paused with a countdown that [`resume`](Self::resume) has yet to start.
+    /// Whether grants are paused with a countdown that [`start_countdown`](Self::start_countdown) has yet to start.
     pub fn is_suspended(self) -> bool {
         self.suspended_ms > 0
     }
 
     /// Starts the countdown of the pause that [`begin_suspended`](Self::begin_suspended) began.
-    pub fn resume(&mut self, now: MonotonicMillis) {
+    pub fn start_countdown(&mut self, now: MonotonicMillis) {
         let end = now.0.saturating_add(mem::take(&mut self.suspended_ms));
         self.until = self.until.max(Some(MonotonicMillis(end)));
     }
 
     /// Returns the milliseconds left in the pause on grants, or 0 if the server may grant. While the end of the pause
     /// depends on the replicas, the result is only an estimate, and is at least 1.
-    pub fn left(self, now: Now) -> u64 {
+    pub fn left_ms(self, now: Now) -> u64 {
         let of_doubt = match self.doubt {
             None => 0,
             Some(Doubt::Unconfirmed) => 1,
@@ -126,11 +126,11 @@ impl Quiet {
                 until.0.saturating_sub(now.monotonic.as_millis().0).max(1)
             }
         };
-        self.left_without_doubt(now).max(of_doubt)
+        self.left_ignoring_doubt(now).max(of_doubt)
     }
 
-    /// Like [`left`](Self::left), but ignores any [`Doubt`].
-    pub fn left_without_doubt(self, now: Now) -> u64 {
+    /// Like [`left_ms`](Self::left_ms), but ignores any [`Doubt`].
+    pub fn left_ignoring_doubt(self, now: Now) -> u64 {
         let monotonic = now.monotonic.as_millis().0;
         let left = self
             .until
@@ -163,7 +163,7 @@ impl Quiet {
 }
 
 /// Adds a safety margin to `ms`: 1 % for clock drift, and 2 ms for the precision of leases.
-pub(crate) fn with_drift(ms: u64) -> u64 {
+pub(crate) fn with_drift_margin(ms: u64) -> u64 {
     ms.saturating_add(ms / 100 + 2)
 }
 
@@ -176,7 +176,7 @@ pub struct MaxTtl {
     /// The current limit, or 0 for no limit.
     ms: u64,
     /// The highest earlier limit, recorded when the setting is lowered, and the time until which it is remembered.
-    former: Option<(u64, MonotonicMillis)>,
+    earlier_limit: Option<(u64, MonotonicMillis)>,
 }
 
 impl MaxTtl {
@@ -190,8 +190,8 @@ impl MaxTtl {
     pub fn set(&mut self, ms: u64, now: MonotonicMillis) {
         if ms < self.ms {
             let end = MonotonicMillis(now.0.saturating_add(self.ms));
-            let (longest, last) = self.former(now).unwrap_or((0, end));
-            self.former = Some((longest.max(self.ms), last.max(end)));
+            let (longest, last) = self.earlier_limit(now).unwrap_or((0, end));
+            self.earlier_limit = Some((longest.max(self.ms), last.max(end)));
         }
         self.ms = ms;
     }
@@ -212,15 +212,15 @@ impl MaxTtl {
 
     /// The longest TTL to assume for current leases, in milliseconds, or 0 if there is no limit now. It allows for a
     /// recently lowered limit, but not for leases that were granted while there was no limit.
-    pub fn longest(self, now: MonotonicMillis) -> u64 {
-        match self.former(now) {
+    pub fn longest_lease_ms(self, now: MonotonicMillis) -> u64 {
+        match self.earlier_limit(now) {
             Some((ms, _)) if self.ms > 0 => ms.max(self.ms),
             _ => self.ms,
         }
     }
 
-    fn former(self, now: MonotonicMillis) -> Option<(u64, MonotonicMillis)> {
-        self.former.filter(|(_, end)| now < *end)
+    fn earlier_limit(self, now: MonotonicMillis) -> Option<(u64, MonotonicMillis)> {
+        self.earlier_limit.filter(|(_, end)| now < *end)
     }
 }
 
@@ -239,69 +239,72 @@ mod tests {
     /// since the monotonic clock can stop while a virtual machine is paused.
     #[test]
     fn a_server_pauses_grants_after_a_stall() {
-        let mut quiet = Quiet::default();
-        assert_eq!(quiet.left(now(9_000, 0)), 0);
+        let mut quiet = QuietTime::default();
+        assert_eq!(quiet.left_ms(now(9_000, 0)), 0);
         quiet.heartbeat(true, now(10_000, 0));
-        assert_eq!(quiet.left(now(12_000, 2_000)), 0);
-        assert_eq!(quiet.left(now(12_001, 0)), STALL_RECOVERY_MS);
+        assert_eq!(quiet.left_ms(now(12_000, 2_000)), 0);
+        assert_eq!(quiet.left_ms(now(12_001, 0)), STALL_RECOVERY_MS);
         quiet.heartbeat(true, now(12_001, 0));
-        assert_eq!(quiet.left(now(12_001, 100)), STALL_RECOVERY_MS - 100);
+        assert_eq!(quiet.left_ms(now(12_001, 100)), STALL_RECOVERY_MS - 100);
         let later = now(12_001 + STALL_RECOVERY_MS, STALL_RECOVERY_MS);
         for ms in (1_000..=STALL_RECOVERY_MS).step_by(1_000) {
             quiet.heartbeat(true, now(12_001 + ms, ms));
         }
-        assert_eq!(quiet.left(later), 0);
+        assert_eq!(quiet.left_ms(later), 0);
         // A stall does not shorten a longer pause on grants that is already running.
         quiet.begin(100_000, 0, MonotonicMillis(2_000));
         quiet.heartbeat(true, now(20_000, 2_000));
-        assert_eq!(quiet.left(now(20_000, 2_000)), 101_002);
+        assert_eq!(quiet.left_ms(now(20_000, 2_000)), 101_002);
         quiet.end();
         quiet.heartbeat(false, now(20_000, 2_000));
-        assert_eq!(quiet.left(now(30_000, 12_000)), 0);
+        assert_eq!(quiet.left_ms(now(30_000, 12_000)), 0);
     }
 
     #[test]
     fn quiet_time_lasts_the_rest_of_the_lease_plus_a_drift_margin() {
-        let mut quiet = Quiet::default();
+        let mut quiet = QuietTime::default();
         let at = |ms| now(0, ms);
-        assert_eq!(quiet.left(at(0)), 0);
+        assert_eq!(quiet.left_ms(at(0)), 0);
         quiet.begin(1_000, 0, MonotonicMillis(500));
-        assert_eq!(quiet.left(at(500)), 1_012);
-        assert_eq!(quiet.left(at(1_511)), 1);
-        assert_eq!(quiet.left(at(1_512)), 0);
+        assert_eq!(quiet.left_ms(at(500)), 1_012);
+        assert_eq!(quiet.left_ms(at(1_511)), 1);
+        assert_eq!(quiet.left_ms(at(1_512)), 0);
         assert_eq!(quiet.until(), Some(MonotonicMillis(1_512)));
         assert!(quiet.end());
         assert!(!quiet.end());
         quiet.begin(u64::MAX, 0, MonotonicMillis(2_000));
-        assert!(quiet.left(at(u64::MAX - 1)) > 0);
+        assert!(quiet.left_ms(at(u64::MAX - 1)) > 0);
         for (passed_ms, left) in [(0, 1_012), (1_011, 1), (1_012, 0), (9_000, 0)] {
             quiet.begin(1_000, passed_ms, MonotonicMillis(3_000));
-            assert_eq!(quiet.left(at(3_000)), left);
+            assert_eq!(quiet.left_ms(at(3_000)), left);
         }
     }
 
     #[test]
     fn a_suspended_quiet_time_counts_from_when_it_is_resumed() {
-        let mut quiet = Quiet::default();
+        let mut quiet = QuietTime::default();
         quiet.begin_suspended(1_000);
-        assert_eq!((quiet.left(now(0, 90_000)), quiet.until()), (1_012, None));
-        quiet.resume(MonotonicMillis(90_000));
-        assert_eq!(quiet.left(now(0, 91_011)), 1);
-        assert_eq!(quiet.left(now(0, 91_012)), 0);
+        assert_eq!(
+            (quiet.left_ms(now(0, 90_000)), quiet.until()),
+            (1_012, None)
+        );
+        quiet.start_countdown(MonotonicMillis(90_000));
+        assert_eq!(quiet.left_ms(now(0, 91_011)), 1);
+        assert_eq!(quiet.left_ms(now(0, 91_012)), 0);
         quiet.begin_suspended(1_000);
         assert!(quiet.end());
-        assert_eq!(quiet.left(now(0, 91_012)), 0);
+        assert_eq!(quiet.left_ms(now(0, 91_012)), 0);
     }
 
     /// The engine calls `end` at the time that `until` returns, which would also cancel a suspended countdown.
     #[test]
     fn until_is_none_while_the_end_of_the_pause_depends_on_the_replicas() {
-        let mut quiet = Quiet::default();
+        let mut quiet = QuietTime::default();
         quiet.begin_suspended(60_000);
         quiet.heartbeat(true, now(0, 0));
         quiet.heartbeat(true, now(3_000, 3_000));
         assert_eq!(quiet.until(), None);
-        quiet.resume(MonotonicMillis(3_000));
+        quiet.start_countdown(MonotonicMillis(3_000));
         assert_eq!(quiet.until(), Some(MonotonicMillis(63_602)));
         quiet.doubt = Some(Doubt::Unconfirmed);
         assert_eq!(quiet.until(), None);
@@ -312,7 +315,7 @@ mod tests {
         let mut max = MaxTtl::default();
         let ttl = |ms| Ttl::from_millis(ms).expect("in range");
         assert!(max.allows(ttl(crate::lease::MAX_TTL_MS)));
-        assert_eq!(max.longest(MonotonicMillis(0)), 0);
+        assert_eq!(max.longest_lease_ms(MonotonicMillis(0)), 0);
         for (at, ms, longest) in [
             (0, 1_000, 1_000),
             (100, 5_000, 5_000),
@@ -325,7 +328,11 @@ mod tests {
             (6_400, 500, 500),
         ] {
             max.set(ms, MonotonicMillis(at));
-            assert_eq!(max.longest(MonotonicMillis(at)), longest, "at {at}");
+            assert_eq!(
+                max.longest_lease_ms(MonotonicMillis(at)),
+                longest,
+                "at {at}"
+            );
         }
         assert!(max.allows(ttl(500)) && !max.allows(ttl(501)));
         assert_eq!(

@@ -34,7 +34,7 @@ const MAX_DIGITS: usize = 19;
 
 /// The bytes of a record, or of a member of a shared lock's sorted set. Up to 128 bytes are stored without allocating,
 /// which covers an owner of about 100 bytes if there is no request id.
-pub type Encoded = SmallVec<[u8; 128]>;
+pub type EncodedBytes = SmallVec<[u8; 128]>;
 
 /// The name of a lock's holder: 1..=[`MAX_OWNER_LEN`] arbitrary bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,7 +86,7 @@ impl<'a> RequestId<'a> {
     }
 
     /// Appends `<length>:<request>:`.
-    pub(super) fn write_to(self, out: &mut Encoded) {
+    pub(super) fn write_to(self, out: &mut EncodedBytes) {
         out.extend_from_slice(itoa::Buffer::new().format(self.0.len()).as_bytes());
         out.push(b':');
         out.extend_from_slice(self.0);
@@ -94,8 +94,8 @@ impl<'a> RequestId<'a> {
     }
 
     /// Parses a leading `<length>:<request>:`, and returns the id and the remaining bytes.
-    pub(super) fn split_from(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
-        let (len, rest) = number(bytes)?;
+    pub(super) fn parse_prefix(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
+        let (len, rest) = parse_number(bytes)?;
         let (request, rest) = rest.split_at_checked(usize::try_from(len).ok()?)?;
         Some((Self::new(request)?, rest.strip_prefix(b":")?))
     }
@@ -122,8 +122,8 @@ impl From<RequestId<'_>> for RequestIdBuf {
 pub struct Record<'a> {
     pub token: Token,
     /// The hold count, in 1..=[`MAX_HOLDS`].
-    pub holds: u64,
-    pub request: Option<RequestId<'a>>,
+    pub hold_count: u64,
+    pub request_id: Option<RequestId<'a>>,
     pub owner: Owner<'a>,
 }
 
@@ -131,8 +131,8 @@ impl<'a> Record<'a> {
     /// Replaces the stored request id with a placeholder if it equals `id`. The placeholder shows that other holds may
     /// have ids, so that the replay cache still records the lock's release.
     pub(crate) fn without_request(mut self, id: RequestId<'_>) -> Self {
-        if self.request == Some(id) {
-            self.request = Some(RequestId(b"redis-lock:undone"));
+        if self.request_id == Some(id) {
+            self.request_id = Some(RequestId(b"redis-lock:undone"));
         }
         self
     }
@@ -143,40 +143,40 @@ impl<'a> Record<'a> {
             Some(rest) => (rest, false),
             None => (bytes.strip_prefix(MARKER_WITH_REQUEST)?, true),
         };
-        let (token, rest) = number(rest)?;
-        let (holds, rest) = number(rest)?;
+        let (token, rest) = parse_number(rest)?;
+        let (holds, rest) = parse_number(rest)?;
         if holds > MAX_HOLDS {
             return None;
         }
         let (request, owner) = if has_request {
-            let (request, rest) = RequestId::split_from(rest)?;
+            let (request, rest) = RequestId::parse_prefix(rest)?;
             (Some(request), rest)
         } else {
             (None, rest)
         };
         Some(Self {
             token: Token::new(token)?,
-            holds,
-            request,
+            hold_count: holds,
+            request_id: request,
             owner: Owner::new(owner)?,
         })
     }
 
     /// Serializes the record for storage.
-    pub fn encode(&self) -> Encoded {
-        let mut out = Encoded::new();
+    pub fn encode(&self) -> EncodedBytes {
+        let mut out = EncodedBytes::new();
         let mut digits = itoa::Buffer::new();
-        let mut field = |out: &mut Encoded, value: u64| {
+        let mut field = |out: &mut EncodedBytes, value: u64| {
             out.extend_from_slice(digits.format(value).as_bytes());
             out.push(b':');
         };
-        out.extend_from_slice(match self.request {
+        out.extend_from_slice(match self.request_id {
             None => MARKER,
             Some(_) => MARKER_WITH_REQUEST,
         });
         field(&mut out, self.token.get());
-        field(&mut out, self.holds);
-        if let Some(request) = self.request {
+        field(&mut out, self.hold_count);
+        if let Some(request) = self.request_id {
             request.write_to(&mut out);
         }
         out.extend_from_slice(self.owner.0);
@@ -185,7 +185,7 @@ impl<'a> Record<'a> {
 }
 
 /// Parses a positive decimal without leading zeros, followed by a colon. Returns it and the remaining bytes.
-fn number(bytes: &[u8]) -> Option<(u64, &[u8])> {
+fn parse_number(bytes: &[u8]) -> Option<(u64, &[u8])> {
     let mut value = 0;
     for (index, byte) in bytes.iter().enumerate().take(MAX_DIGITS + 1) {
         match byte {
@@ -208,8 +208,8 @@ mod tests {
     fn encode_writes_the_documented_format() {
         let record = Record {
             token: Token::new(1_700_000_000_000_000).expect("in range"),
-            holds: 2,
-            request: None,
+            hold_count: 2,
+            request_id: None,
             owner: Owner::new(b"a:\0\xff").expect("in range"),
         };
         assert_eq!(
@@ -217,7 +217,7 @@ mod tests {
             b"lk1:1700000000000000:2:a:\0\xff"
         );
         let record = Record {
-            request: RequestId::new(b"r:1"),
+            request_id: RequestId::new(b"r:1"),
             ..record
         };
         assert_eq!(
@@ -230,8 +230,8 @@ mod tests {
     fn encode_adds_24_bytes_to_the_owner_for_the_largest_token_and_99_holds() {
         let record = Record {
             token: Token::new(Token::MAX).expect("in range"),
-            holds: 99,
-            request: None,
+            hold_count: 99,
+            request_id: None,
             owner: Owner::new(b"o").expect("in range"),
         };
         assert_eq!(record.encode().len(), 1 + 24);
@@ -291,8 +291,8 @@ mod tests {
         ) {
             let record = Record {
                 token: Token::new(token).expect("in range"),
-                holds,
-                request: request.as_deref().map(|id| RequestId::new(id).expect("in range")),
+                hold_count: holds,
+                request_id: request.as_deref().map(|id| RequestId::new(id).expect("in range")),
                 owner: Owner::new(&owner).expect("in range"),
             };
             let encoded = record.encode();

@@ -11,7 +11,7 @@ pub enum Refusal {
     TooManyHolds,
     /// A retry asks for another number of permits than its original, whose number is the value.
     #[error("ERR PERMITS differs from the first request with this REQID, which asked for {0}")]
-    OtherPermits(Permits),
+    PermitsMismatch(Permits),
     #[error("ERR no token is left, the clock of this server is too far ahead")]
     NoTokenLeft,
     #[error("DEADLOCK {0}")]
@@ -19,7 +19,7 @@ pub enum Refusal {
     #[error("QUEUEFULL too many waiters ({0} reached)")]
     QueueFull(&'static str),
     #[error("QUEUEFULL too many requests of this owner wait for the lock")]
-    OwnerWaits,
+    TooManyOwnerWaits,
     #[error("ENDED this request is over: its lock was released, or it gave up its place")]
     Ended,
     /// Grants are paused (the quiet time), because locks may have holders that this server does not know of. The value

@@ -14,14 +14,14 @@
 //! the key expires at the latest deadline.
 //!
 //! Every permit in use is exactly one member with a deadline, so counting that range counts the permits. If a share has
-//! several, the score of its `o:<owner>` is therefore not a deadline but a [`Summary`].
+//! several, the score of its `o:<owner>` is therefore not a deadline but a [`ShareSummary`].
 //!
 //! `lk1s` names the version of this layout. A set without it is not a lock, and is never modified.
 
 use super::fence::Token;
 use super::lease::Deadline;
 use super::permits::{MAX_PERMITS, Permits};
-use super::record::{Encoded, Owner, RequestId};
+use super::record::{EncodedBytes, Owner, RequestId};
 
 /// The member that marks a sorted set as a lock. Its score is 0.
 pub const MARK: &[u8] = b"lk1s";
@@ -37,16 +37,16 @@ const REQUEST: &[u8] = b"r:";
 pub const MAX_DEADLINE: Deadline = Deadline((1 << 53) - 1);
 
 /// An encoded member of the sorted set.
-pub type Member = Encoded;
+pub type Member = EncodedBytes;
 
-/// The member whose score is the owner's deadline, or its [`Summary`].
-pub fn holder(owner: Owner<'_>) -> Member {
-    join(HOLDER, owner)
+/// The member whose score is the owner's deadline, or its [`ShareSummary`].
+pub fn holder_member(owner: Owner<'_>) -> Member {
+    encode_member(HOLDER, owner)
 }
 
 /// The `p:` members of the share with `token`, which has several permits. The indexes have three digits, so the members
 /// come in the order of the sorted set.
-pub fn permits(token: Token, permits: Permits) -> impl DoubleEndedIterator<Item = Member> {
+pub fn permit_members(token: Token, permits: Permits) -> impl DoubleEndedIterator<Item = Member> {
     const _: () = assert!(MAX_PERMITS <= 1_000);
     let mut prefix = Member::from_slice(PERMIT);
     prefix.extend_from_slice(itoa::Buffer::new().format(token.get()).as_bytes());
@@ -73,13 +73,13 @@ pub fn is_permit(member: &[u8]) -> bool {
 ///
 /// Summaries sort by deadline, so the expired ones are a range of scores too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Summary {
+pub struct ShareSummary {
     /// Capped in the year 2255, when tokens run out too. The permits have the exact deadline.
     pub deadline: Deadline,
     pub permits: Permits,
 }
 
-impl Summary {
+impl ShareSummary {
     /// A power of two, so that multiplying by it is exact.
     const SCALE: f64 = 9_007_199_254_740_992.0;
     const PER_MILLISECOND: i64 = MAX_PERMITS as i64;
@@ -87,12 +87,14 @@ impl Summary {
 
     pub fn score(self) -> f64 {
         let at = self.deadline.0.clamp(1, Self::LATEST);
-        exact(at * Self::PER_MILLISECOND + i64::from(self.permits.get() - 1)) * Self::SCALE
+        integer_to_score(at * Self::PER_MILLISECOND + i64::from(self.permits.get() - 1))
+            * Self::SCALE
     }
 
     /// `None` unless [`score`](Self::score) returns this score for a share with several permits.
     pub fn of_score(score: f64) -> Option<Self> {
-        let value = whole(score / Self::SCALE).filter(|value| *value >= Self::PER_MILLISECOND)?;
+        let value = score_to_integer(score / Self::SCALE)
+            .filter(|value| *value >= Self::PER_MILLISECOND)?;
         let permits = Permits::new((value % Self::PER_MILLISECOND).unsigned_abs() + 1)?;
         permits.are_several().then_some(Self {
             deadline: Deadline(value / Self::PER_MILLISECOND),
@@ -101,25 +103,25 @@ impl Summary {
     }
 
     /// The score that is above the summaries with a deadline before `at`, and below all others.
-    pub fn boundary(at: Deadline) -> f64 {
-        exact(at.0.clamp(1, Self::LATEST + 1) * Self::PER_MILLISECOND) * Self::SCALE
+    pub fn score_boundary(at: Deadline) -> f64 {
+        integer_to_score(at.0.clamp(1, Self::LATEST + 1) * Self::PER_MILLISECOND) * Self::SCALE
     }
 }
 
 /// The member whose score is the owner's token, negated.
-pub fn token(owner: Owner<'_>) -> Member {
-    join(TOKEN, owner)
+pub fn token_member(owner: Owner<'_>) -> Member {
+    encode_member(TOKEN, owner)
 }
 
 /// The member that records the `REQID` with which `owner` acquired its share.
-pub fn request(request: RequestId<'_>, owner: Owner<'_>) -> Member {
+pub fn request_member(request: RequestId<'_>, owner: Owner<'_>) -> Member {
     let mut member = Member::from_slice(REQUEST);
     request.write_to(&mut member);
     member.extend_from_slice(owner.bytes());
     member
 }
 
-fn join(kind: &[u8], owner: Owner<'_>) -> Member {
+fn encode_member(kind: &[u8], owner: Owner<'_>) -> Member {
     let mut member = Member::from_slice(kind);
     member.extend_from_slice(owner.bytes());
     member
@@ -136,7 +138,7 @@ pub fn owner_of_token(member: &[u8]) -> Option<Owner<'_>> {
 }
 
 /// Extracts the request id from an `r:` member that belongs to `owner`.
-pub fn request_of<'m>(member: &'m [u8], owner: Owner<'_>) -> Option<RequestId<'m>> {
+pub fn request_id_of<'m>(member: &'m [u8], owner: Owner<'_>) -> Option<RequestId<'m>> {
     parse_request(member)
         .filter(|(_, named)| *named == owner)
         .map(|(request, _)| request)
@@ -147,9 +149,9 @@ pub fn owner_of_grant(member: &[u8]) -> Option<Owner<'_>> {
     owner_of_token(member).or_else(|| parse_request(member).map(|(_, owner)| owner))
 }
 
-/// Parses an `r:` member. `None` unless it has exactly the format that [`request`] writes.
+/// Parses an `r:` member. `None` unless it has exactly the format that [`request_member`] writes.
 fn parse_request(member: &[u8]) -> Option<(RequestId<'_>, Owner<'_>)> {
-    let (request, owner) = RequestId::split_from(member.strip_prefix(REQUEST)?)?;
+    let (request, owner) = RequestId::parse_prefix(member.strip_prefix(REQUEST)?)?;
     Some((request, Owner::new(owner)?))
 }
 
@@ -160,7 +162,7 @@ pub fn score_of_token(token: Token) -> i64 {
 
 /// Converts a score to a token. `None` unless it is a negated valid token.
 pub fn token_of_score(score: f64) -> Option<Token> {
-    let value = whole(score).filter(|value| *value < 0)?;
+    let value = score_to_integer(score).filter(|value| *value < 0)?;
     Token::new(value.unsigned_abs())
 }
 
@@ -169,24 +171,25 @@ pub fn token_of_score(score: f64) -> Option<Token> {
 /// A fractional score, which can only come from a manual edit, is truncated. Shares are read in order of deadline, so
 /// rejecting such a score would also hide the shares after it.
 pub fn deadline_of_score(score: f64) -> Option<Deadline> {
-    let value = whole(score.trunc())?;
+    let value = score_to_integer(score.trunc())?;
     (1..=MAX_DEADLINE.0)
         .contains(&value)
         .then_some(Deadline(value))
 }
 
 /// Converts a score to an integer. `None` if the conversion is inexact, or the result needs more than 53 bits.
-fn whole(score: f64) -> Option<i64> {
+fn score_to_integer(score: f64) -> Option<i64> {
     #[expect(
         clippy::cast_possible_truncation,
         reason = "what is no such integer is another number afterwards"
     )]
     let value = score as i64;
-    (value.unsigned_abs() <= Token::MAX && exact(value).total_cmp(&score).is_eq()).then_some(value)
+    (value.unsigned_abs() <= Token::MAX && integer_to_score(value).total_cmp(&score).is_eq())
+        .then_some(value)
 }
 
 /// Converts an integer of at most 53 bits to a score.
-pub fn exact(value: i64) -> f64 {
+pub fn integer_to_score(value: i64) -> f64 {
     #[expect(
         clippy::cast_precision_loss,
         reason = "tokens and deadlines of shares have at most 53 bits"
@@ -206,26 +209,29 @@ mod tests {
 
     #[test]
     fn sorted_set_members_have_the_documented_format() {
-        assert_eq!(holder(owner(b"a")).as_slice(), b"o:a");
-        assert_eq!(token(owner(b"a")).as_slice(), b"t:a");
+        assert_eq!(holder_member(owner(b"a")).as_slice(), b"o:a");
+        assert_eq!(token_member(owner(b"a")).as_slice(), b"t:a");
         let most = Permits::new(MAX_PERMITS.into()).expect("in range");
-        let all: Vec<Member> = permits(Token::MIN, most).collect();
+        let all: Vec<Member> = permit_members(Token::MIN, most).collect();
         assert_eq!(all.len(), 1_000);
         assert_eq!(all[12].as_slice(), b"p:1:012");
         assert!(all.is_sorted_by(|one, next| one < next));
         let id = RequestId::new(b"r:1").expect("in range");
-        assert_eq!(request(id, owner(b"a:\0")).as_slice(), b"r:3:r:1:a:\0");
+        assert_eq!(
+            request_member(id, owner(b"a:\0")).as_slice(),
+            b"r:3:r:1:a:\0"
+        );
     }
 
     #[test]
     fn request_of_returns_the_reqid_only_for_the_matching_owner() {
         let id = RequestId::new(b"r:1").expect("in range");
-        let member = request(id, owner(b"a:\0"));
-        assert_eq!(request_of(&member, owner(b"a:\0")), Some(id));
+        let member = request_member(id, owner(b"a:\0"));
+        assert_eq!(request_id_of(&member, owner(b"a:\0")), Some(id));
         assert_eq!(owner_of_grant(&member), Some(owner(b"a:\0")));
         for other in [&b"\0"[..], b"a", b"1:a:\0", b"x", &member] {
             assert_eq!(
-                request_of(&member, owner(other)),
+                request_id_of(&member, owner(other)),
                 None,
                 "{}",
                 other.escape_ascii()
@@ -242,7 +248,7 @@ mod tests {
             b"o:a",
         ] {
             assert_eq!(
-                request_of(member, owner(b"a")),
+                request_id_of(member, owner(b"a")),
                 None,
                 "{}",
                 member.escape_ascii()
@@ -299,10 +305,13 @@ mod tests {
         ] {
             assert_eq!(deadline_of_score(score), None, "{score}");
             assert_eq!(token_of_score(score), None, "{score}");
-            assert_eq!(Summary::of_score(score), None, "{score}");
+            assert_eq!(ShareSummary::of_score(score), None, "{score}");
         }
         assert_eq!(deadline_of_score(-7.0), None);
-        assert_eq!(deadline_of_score(exact(MAX_DEADLINE.0) + 1.0), None);
+        assert_eq!(
+            deadline_of_score(integer_to_score(MAX_DEADLINE.0) + 1.0),
+            None
+        );
         assert_eq!(token_of_score(7.0), None);
         assert_eq!(deadline_of_score(7.5), Some(Deadline(7)));
         assert_eq!(token_of_score(-7.5), None);
@@ -313,24 +322,24 @@ mod tests {
         fn tokens_and_deadlines_round_trip_through_scores(value in 1..=Token::MAX) {
             let number = i64::try_from(value).expect("53 bits");
             let token = Token::new(value).expect("in range");
-            prop_assert_eq!(token_of_score(exact(score_of_token(token))), Some(token));
-            prop_assert_eq!(deadline_of_score(exact(number)), Some(Deadline(number)));
+            prop_assert_eq!(token_of_score(integer_to_score(score_of_token(token))), Some(token));
+            prop_assert_eq!(deadline_of_score(integer_to_score(number)), Some(Deadline(number)));
         }
 
         /// A summary is neither a deadline nor a token, and sorts by its deadline.
         #[test]
-        fn summary_round_trips_through_its_score_and_sorts_by_deadline(at in 1..=Summary::LATEST, permits in 2..=1_000_u64) {
+        fn summary_round_trips_through_its_score_and_sorts_by_deadline(at in 1..=ShareSummary::LATEST, permits in 2..=1_000_u64) {
             let permits = Permits::new(permits).expect("in range");
-            let summary = Summary { deadline: Deadline(at), permits };
+            let summary = ShareSummary { deadline: Deadline(at), permits };
             let score = summary.score();
-            prop_assert_eq!(Summary::of_score(score), Some(summary));
+            prop_assert_eq!(ShareSummary::of_score(score), Some(summary));
             prop_assert_eq!((deadline_of_score(score), token_of_score(score)), (None, None));
-            prop_assert!(Summary::boundary(Deadline(at)) < score);
-            prop_assert!(score < Summary::boundary(Deadline(at + 1)));
-            prop_assert_eq!(Summary::of_score(exact(at)), None);
-            let latest = Summary { deadline: MAX_DEADLINE, permits }.score();
-            prop_assert_eq!(Summary::of_score(latest).map(|latest| latest.permits), Some(permits));
-            prop_assert!(score <= latest && latest < Summary::boundary(MAX_DEADLINE));
+            prop_assert!(ShareSummary::score_boundary(Deadline(at)) < score);
+            prop_assert!(score < ShareSummary::score_boundary(Deadline(at + 1)));
+            prop_assert_eq!(ShareSummary::of_score(integer_to_score(at)), None);
+            let latest = ShareSummary { deadline: MAX_DEADLINE, permits }.score();
+            prop_assert_eq!(ShareSummary::of_score(latest).map(|latest| latest.permits), Some(permits));
+            prop_assert!(score <= latest && latest < ShareSummary::score_boundary(MAX_DEADLINE));
         }
 
         /// Members of different kinds never collide, nor do `r:` members with different owners or request ids.
@@ -343,10 +352,10 @@ mod tests {
         ) {
             let request_id = |id| RequestId::new(id).expect("in range");
             let members = [
-                holder(owner(&a)),
-                token(owner(&a)),
-                request(request_id(&id_a), owner(&a)),
-                permits(Token::MIN, Permits::ONE).next().expect("one"),
+                holder_member(owner(&a)),
+                token_member(owner(&a)),
+                request_member(request_id(&id_a), owner(&a)),
+                permit_members(Token::MIN, Permits::ONE).next().expect("one"),
                 Member::from_slice(MARK),
             ];
             for (i, one) in members.iter().enumerate() {
@@ -356,7 +365,7 @@ mod tests {
             }
             prop_assert_eq!(owner_of_grant(&members[1]), Some(owner(&a)));
             prop_assert_eq!(owner_of_grant(&members[2]), Some(owner(&a)));
-            let same = request(request_id(&id_a), owner(&a)) == request(request_id(&id_b), owner(&b));
+            let same = request_member(request_id(&id_a), owner(&a)) == request_member(request_id(&id_b), owner(&b));
             prop_assert_eq!(same, (id_a, a) == (id_b, b));
         }
     }

@@ -13,7 +13,7 @@ pub struct Stats {
     /// Re-entries of a lock by its holder. Those granted as part of a hand-over are not counted.
     pub reentries: u64,
     /// Retries of an acquire that was already granted, or of a release that was already processed.
-    pub repetitions: u64,
+    pub retries: u64,
     /// Acquires that got a nil reply at once, because the lock was busy or their `TOKEN` matched no hold. A withdrawal
     /// with `QUEUE 0` is not counted.
     pub refusals: u64,
@@ -26,7 +26,7 @@ pub struct Stats {
     /// Renewal requests that found no matching hold.
     pub stale_renewals: u64,
     /// Renewals and releases whose `TOKEN` suggests that the owner had lost its lock, as judged by
-    /// `Engine::count_loss`. Requests from quorum coordinators are not counted.
+    /// `Engine::count_lost_lease`. Requests from quorum coordinators are not counted.
     pub lost_leases: u64,
     /// Locks granted to a waiter, for example after a release or an expiry.
     pub handovers: u64,
@@ -43,7 +43,7 @@ pub struct Stats {
     /// Leases renewed by the watchdog.
     pub watchdog_renewals: u64,
     /// `LOCK.GUARD` calls whose token held the lock.
-    pub guarded: u64,
+    pub passed_guards: u64,
     /// `LOCK.GUARD` calls refused with `NOTHELD`.
     pub stale_guards: u64,
     /// Locks that this server, as a quorum node, granted to coordinators.
@@ -51,13 +51,13 @@ pub struct Stats {
     /// Lock requests from coordinators that this server, as a quorum node, refused with a nil reply.
     pub refused_votes: u64,
     /// `WATCHDOG` leases that the watchdog found gone, or could not renew in time.
-    pub lost: u64,
+    pub lost_watches: u64,
     /// Locks written by this module that the server evicted to free memory. Always 0 on Redis 7.0.
     pub evicted: u64,
     /// The highest number of waiters recorded so far, for `lock_waiters_peak` in `INFO`.
     pub waiters_peak: usize,
     /// How long waiters were queued before they got their lock.
-    pub waits: WaitTimes,
+    pub wait_times: WaitTimes,
 }
 
 /// A histogram of waiting times in milliseconds, with a precision of 1 %.

@@ -9,12 +9,12 @@ use std::rc::Rc;
 pub struct User {
     name: Box<[u8]>,
     /// The number of queue entries that this user's requests occupy. A multi-key request has one for each lock.
-    pub(super) places: Cell<usize>,
+    pub(super) queue_entries: Cell<usize>,
     /// The number of `WATCHDOG` leases, summed over this user's connections.
     pub(super) watches: Cell<usize>,
     /// How many renewals the watchdog makes per 1,000 seconds for all of this user's leases together, weighted by
     /// their permits.
-    pub(super) renewals: Cell<u64>,
+    pub(super) renewal_rate: Cell<u64>,
 }
 
 impl User {
@@ -27,24 +27,24 @@ impl User {
 /// The ACL users that have waiters or `WATCHDOG` leases, by name. Unused entries stay until another user is added.
 #[derive(Debug, Default)]
 pub struct Users {
-    named: HashMap<Box<[u8]>, Rc<User>>,
+    by_name: HashMap<Box<[u8]>, Rc<User>>,
 }
 
 impl Users {
     /// Returns the user with this name, creating the entry if needed.
-    pub fn named(&mut self, name: &[u8]) -> Rc<User> {
-        if let Some(user) = self.named.get(name) {
+    pub fn get_or_insert(&mut self, name: &[u8]) -> Rc<User> {
+        if let Some(user) = self.by_name.get(name) {
             return Rc::clone(user);
         }
         // This is the only place where the table grows, so drop unused entries here.
-        self.named.retain(|_, user| Rc::strong_count(user) > 1);
+        self.by_name.retain(|_, user| Rc::strong_count(user) > 1);
         let user = Rc::new(User {
             name: name.into(),
-            places: Cell::new(0),
+            queue_entries: Cell::new(0),
             watches: Cell::new(0),
-            renewals: Cell::new(0),
+            renewal_rate: Cell::new(0),
         });
-        self.named.insert(name.into(), Rc::clone(&user));
+        self.by_name.insert(name.into(), Rc::clone(&user));
         user
     }
 }
@@ -56,12 +56,12 @@ mod tests {
     #[test]
     fn users_are_forgotten_unless_still_referenced() {
         let mut users = Users::default();
-        let stays = users.named(b"stays");
-        stays.places.set(2);
+        let stays = users.get_or_insert(b"stays");
+        stays.queue_entries.set(2);
         for number in 0..100_u8 {
-            users.named(&[number]);
+            users.get_or_insert(&[number]);
         }
-        assert_eq!(users.named.len(), 2);
-        assert_eq!(users.named(b"stays").places.get(), 2);
+        assert_eq!(users.by_name.len(), 2);
+        assert_eq!(users.get_or_insert(b"stays").queue_entries.get(), 2);
     }
 }

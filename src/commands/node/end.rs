@@ -6,7 +6,7 @@ use crate::locks::Locks;
 use crate::reply;
 use arguments::{Options, Word, owner, required};
 use lock::record::RequestIdBuf;
-use lock::rules::{Done, Requester};
+use lock::rules::{HoldUpdate, Requester};
 use module_api::{Args, Context, Reply};
 use quorum::node::{Holder, PartEnded};
 
@@ -39,8 +39,8 @@ pub(crate) fn run(
             part.release(owner, token, remainder);
             return Ok(Reply::Bulk(attempt.0.to_string().into_bytes()));
         }
-        PartEnded::NotYours => Done::NotYours,
-        PartEnded::NoLock => Done::NoLock,
+        PartEnded::NotYours => HoldUpdate::NotYours,
+        PartEnded::NoLock => HoldUpdate::NoLock,
     };
     part.module.engine.stats.stale_releases += 1;
     Ok(reply::done(missed))

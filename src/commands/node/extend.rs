@@ -7,7 +7,7 @@ use crate::quiet::check_quorum_ttl;
 use crate::reply;
 use arguments::{Options, Word, owner, required, ttl};
 use lock::record::RequestIdBuf;
-use lock::rules::{Done, Requester};
+use lock::rules::{HoldUpdate, Requester};
 use lock::time::{MonotonicMillis, Now};
 use module_api::{Args, Context, Reply};
 use quorum::node::{Extended, Holder};
@@ -25,7 +25,7 @@ pub(crate) fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Resul
 
 /// Builds the reply `[-1, time]`, which tells the coordinator that the owner's lock was missing on this node at `time`.
 pub(crate) fn no_lock(time: u64) -> Reply {
-    Reply::Array(vec![reply::done(Done::NoLock), Reply::unsigned(time)])
+    Reply::Array(vec![reply::done(HoldUpdate::NoLock), Reply::unsigned(time)])
 }
 
 /// Like [`run`], but calls `missing` to build the reply if the lock is free or has only other readers. The last
@@ -62,7 +62,7 @@ pub(crate) fn run_with(
                 Reply::Word(if is_shared { "shared" } else { "exclusive" }),
             ]));
         }
-        Extended::NotYours => reply::done(Done::NotYours),
+        Extended::NotYours => reply::done(HoldUpdate::NotYours),
         Extended::NoLock(at) => missing(at, part.now, is_shared),
     };
     part.module.engine.stats.stale_renewals += 1;

@@ -7,14 +7,14 @@ use crate::keys::Keys;
 use crate::locks::Locks;
 use crate::quiet::{check_may_vote, check_quorum_ttl};
 use crate::reply;
-use lock::engine::observe;
-use lock::fence::{Fence, Token};
+use lock::engine::observe_stored_token;
+use lock::fence::{Token, TokenGenerator};
 use lock::keyspace::{Keyspace, LockEvent};
 use lock::lease::{Deadline, Ttl};
 use lock::name::Lock;
 use lock::record::{Owner, RequestIdBuf};
 use lock::refusal::Refusal;
-use lock::rules::{LockState, Remainder, Requester};
+use lock::rules::{LockState, Requester, StateAfterRelease};
 use lock::time::Now;
 use module_api::{Arg, Context, Reply};
 use quorum::node::{Ballot, Found, Node, Place, Voted, Waiter};
@@ -34,7 +34,7 @@ impl<'c, 'm> Part<'c, 'm> {
     pub(super) fn open(ctx: Context<'c>, module: &'m mut Locks, key: Arg<'c>) -> Self {
         let (mut keys, lock) = Keys::with_named(ctx, key);
         let now = clocks();
-        module.engine.catch_up(&mut keys, lock, now);
+        module.engine.run_pending_hand_overs(&mut keys, lock, now);
         Self {
             ctx,
             lock,
@@ -54,20 +54,20 @@ impl<'c, 'm> Part<'c, 'm> {
     pub(super) fn decide<R>(
         &mut self,
         requester: Requester<'_>,
-        decide: impl FnOnce(&mut Node, &Found<'_>, &mut Fence) -> R,
+        decide: impl FnOnce(&mut Node, &Found<'_>, &mut TokenGenerator) -> R,
     ) -> Result<R, Error> {
         let (lock, now) = (self.lock, self.now);
         let state = self.keys.state(lock, requester, now.wall.as_millis())?;
         let Locks { engine, node, .. } = &mut *self.module;
-        observe(&mut engine.fence, &state, now);
+        observe_stored_token(&mut engine.fence, &state, now);
         if let Some(token) = state.highest_token() {
             // A restart erases the in-memory record of voted tokens. Restore it from the stored lock.
-            engine.fence.voted(lock, token, now.wall);
+            engine.fence.record_vote(lock, token, now.wall);
         }
         let found = Found {
             lock,
             state: &state,
-            is_queued: engine.waits.waiting_for(lock) > 0,
+            is_queued: engine.waits.waiter_count(lock) > 0,
             now,
         };
         let decision = decide(node, &found, &mut engine.fence);
@@ -78,18 +78,23 @@ impl<'c, 'm> Part<'c, 'm> {
     }
 
     /// Removes `owner`'s hold, and emits the release event.
-    pub(super) fn end(&mut self, owner: Owner<'_>, token: Option<Token>, remainder: Remainder) {
+    pub(super) fn end(
+        &mut self,
+        owner: Owner<'_>,
+        token: Option<Token>,
+        remainder: StateAfterRelease,
+    ) {
         let (engine, keys) = (&mut self.module.engine, &mut self.keys);
         engine.stats.releases += 1;
-        keys.notify(self.lock, LockEvent::Released);
-        engine.end_hold(keys, self.lock, owner, token, remainder, self.now);
+        keys.emit_event(self.lock, LockEvent::Released);
+        engine.apply_release(keys, self.lock, owner, token, remainder, self.now);
     }
 
     /// Releases the lock at a client's request: records how long it was held, and then calls `end`. Undoing a vote
     /// calls `end` directly, so that it is left out of the hold time statistics.
-    pub(super) fn release(&mut self, owner: Owner<'_>, token: Token, remainder: Remainder) {
+    pub(super) fn release(&mut self, owner: Owner<'_>, token: Token, remainder: StateAfterRelease) {
         let monitor = &mut self.module.engine.monitor;
-        monitor.released(self.lock, owner, token, self.now);
+        monitor.record_release(self.lock, owner, token, self.now);
         self.end(owner, Some(token), remainder);
     }
 
@@ -100,19 +105,19 @@ impl<'c, 'm> Part<'c, 'm> {
         if let Some(deadline) = deadline {
             keys.renew(self.lock, owner, deadline);
         }
-        keys.notify(self.lock, LockEvent::Renewed);
-        engine.lease_changed(keys, self.lock, Some(token), deadline, self.now);
+        keys.emit_event(self.lock, LockEvent::Renewed);
+        engine.on_lease_changed(keys, self.lock, Some(token), deadline, self.now);
     }
 
     /// Applies this node's `decision` on a vote to the lock's key. The reply is the token, or nil if the node refused.
     pub(super) fn vote(&mut self, ballot: &Ballot<'_>, decision: Voted) -> Result<Reply, Error> {
         let owner = ballot.owner;
-        let request = ballot.as_acquire().request;
+        let request = ballot.as_acquire().request_id;
         let token = match decision {
             Voted::Granted(token, write) => {
                 self.module.engine.stats.votes += 1;
                 self.keys.grant(self.lock, owner, request, token, &write);
-                self.keys.notify(self.lock, LockEvent::Acquired);
+                self.keys.emit_event(self.lock, LockEvent::Acquired);
                 token
             }
             Voted::Kept(token, deadline) => {
@@ -173,7 +178,7 @@ pub(super) fn check_grant(
     (token, name): (Token, &'static str),
     ttl: Ttl,
 ) -> Result<(), Error> {
-    if Fence::is_forged(token, wall_clock()) {
+    if TokenGenerator::is_forged(token, wall_clock()) {
         return Err(Error::TokenAhead(name));
     }
     check_quorum_ttl(module, ttl)?;

@@ -5,7 +5,7 @@ use crate::error::Error;
 use crate::locks::Locks;
 use crate::reply;
 use arguments::{Options, Word, owner, required, unsigned};
-use lock::rules::{Done, Requester};
+use lock::rules::{HoldUpdate, Requester};
 use module_api::{Args, Context, Reply};
 use quorum::attempt::Attempt;
 
@@ -24,7 +24,7 @@ pub(crate) fn run(
 
     let id = attempt.id();
     let requester = Requester {
-        request: id.as_request(),
+        request_id: id.as_request(),
         ..Requester::of(owner)
     };
     let mut part = Part::open(ctx, module, key);
@@ -34,8 +34,8 @@ pub(crate) fn run(
     Ok(match decision {
         Some((token, remainder)) => {
             part.end(owner, token, remainder);
-            reply::done(Done::Yes)
+            reply::done(HoldUpdate::Applied)
         }
-        None => reply::done(Done::NotYours),
+        None => reply::done(HoldUpdate::NotYours),
     })
 }

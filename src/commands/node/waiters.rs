@@ -9,7 +9,7 @@ use module_api::Reply;
 /// The number of requests that wait for a lock, either directly on this server or through a quorum coordinator.
 pub(in crate::commands) fn waiting_for(module: &Locks, lock: Lock<'_>) -> usize {
     let of_quorum = (lock.db == DB).then(|| module.node.waiting_for(lock.key));
-    module.engine.waits.waiting_for(lock) + of_quorum.unwrap_or(0)
+    module.engine.waits.waiter_count(lock) + of_quorum.unwrap_or(0)
 }
 
 /// The `LOCK.QUEUE` entries of quorum waiters. They have no client id, since their clients are connected to
@@ -29,7 +29,7 @@ pub(in crate::commands) fn queue_lines<'m>(
         Reply::fields([
             ("owner", Reply::Bulk(request.owner.bytes().to_vec())),
             ("client-id", Reply::Nil),
-            ("waited", Reply::Integer(request.since.age(now))),
+            ("waited", Reply::Integer(request.since.age_ms(now))),
             ("mode", Reply::Word(mode)),
             ("limit", Reply::Nil),
             ("waits-by", Reply::Word("quorum")),

@@ -2,27 +2,29 @@
 
 use super::Engine;
 use crate::announcements;
-use crate::delivery::{Grant, Receipt, Undelivered, WaitResult};
+use crate::delivery::{DeliveryReceipt, Grant, UndeliveredHold, WaitResult};
 use crate::fence::Token;
 use crate::keyspace::Keyspace;
 use crate::lease::{Deadline, Ttl};
 use crate::name::Lock;
-use crate::queue::{Client, Granted, Passed, WaitState, Waiter};
+use crate::queue::{Client, GrantedWaiter, HandedLock, WaitState, Waiter};
 use crate::record::{Owner, Record, RequestId};
 use crate::refusal::Refusal;
-use crate::replays::{Recorded, Subject};
-use crate::rules::{LockState, Released, Remainder, Renewed, Requester, release, renew};
+use crate::replays::{RecordedResult, RequestKey};
+use crate::rules::{
+    LockState, ReleaseDecision, RenewDecision, Requester, StateAfterRelease, release, renew,
+};
 use crate::time::{MonotonicMillis, Now};
-use crate::unclaimed::{Provisional, Rank};
+use crate::unclaimed::{QueueRank, UnclaimedGrant};
 use crate::watchdog::Watch;
 use std::rc::Rc;
 
 /// A `QUEUE` request that was granted its lock, but whose client does not know yet.
-struct GrantedPlace<'a> {
+struct UnclaimedRequest<'a> {
     lock: Lock<'a>,
     owner: Owner<'a>,
-    request: RequestId<'a>,
-    rank: Rank,
+    request_id: RequestId<'a>,
+    rank: QueueRank,
     /// How many more milliseconds the client has to retry before its `QUEUE` request expires.
     keep_ms: u64,
 }
@@ -30,36 +32,41 @@ struct GrantedPlace<'a> {
 impl<C: Client> Engine<C> {
     /// Completes a grant that is already stored. Remembers it for retries if the request has an id, starts the watchdog
     /// if that was requested, and replies if the client is blocked. `receipt` is called only for a blocked client.
-    pub(super) fn deliver(
+    pub(super) fn deliver_grant(
         &mut self,
-        granted: Granted<C>,
+        granted: GrantedWaiter<C>,
         token: Token,
-        receipt: impl FnOnce() -> Receipt,
+        receipt: impl FnOnce() -> DeliveryReceipt,
         monotonic: MonotonicMillis,
     ) {
         let waiter = granted.waiter;
         self.stats
-            .waits
+            .wait_times
             .record(monotonic.0.saturating_sub(waiter.since.0));
-        if let Some(id) = &waiter.request {
-            let request = Subject::Acquire(id.as_request());
+        if let Some(id) = &waiter.request_id {
+            let request = RequestKey::Acquire(id.as_request());
             for lock in &granted.locks {
                 let (lock, owner) = (lock.as_lock(), waiter.owner.as_owner());
-                self.replays
-                    .note(lock, owner, request, Recorded::Acquire(token), monotonic);
+                self.replays.remember(
+                    lock,
+                    owner,
+                    request,
+                    RecordedResult::Acquire(token),
+                    monotonic,
+                );
             }
         }
-        if waiter.watch {
+        if waiter.wants_watchdog {
             for lock in &granted.locks {
                 let (owner, user) = (waiter.owner.clone(), Rc::clone(&waiter.user));
                 let watch = Watch::new(owner, token, waiter.ttl, waiter.mode.permits(), user);
                 self.watches
-                    .watch(lock.clone(), waiter.client_id, watch, monotonic);
+                    .start(lock.clone(), waiter.client_id, watch, monotonic);
             }
         }
         let place = match &waiter.wait_state {
             WaitState::Blocked(..) => None,
-            WaitState::Kept(kept) => Some((kept.keep_ms, granted.rank)),
+            WaitState::Queued(kept) => Some((kept.keep_ms, granted.rank)),
         };
         if let Some(client) = waiter.wait_state.into_client() {
             self.in_flight.add();
@@ -67,45 +74,46 @@ impl<C: Client> Engine<C> {
                 owner: waiter.owner,
                 token,
                 locks: granted.locks,
-                request: waiter.request,
-                place,
+                request_id: waiter.request_id,
+                keep_ms_and_rank: place,
                 receipt: receipt(),
             }));
         }
     }
 
     /// Notifies a `QUEUE` waiter of its grant over Pub/Sub, if it gave a channel. Also records what its client needs to
-    /// collect the grant by retrying (see `await_claim`). Does nothing for a blocked client, which gets an ordinary
-    /// reply.
+    /// collect the grant by retrying (see `record_unclaimed_grant`). Does nothing for a blocked client, which gets an
+    /// ordinary reply.
     pub(super) fn publish_grant(
         &mut self,
         keys: &mut impl Keyspace,
-        granted: &Granted<C>,
-        passed: &Passed,
+        granted: &GrantedWaiter<C>,
+        passed: &HandedLock,
         token: Token,
         now: Now,
     ) {
         let (waiter, monotonic) = (&granted.waiter, now.monotonic.as_millis());
-        let (Some(kept), Some(id)) = (waiter.wait_state.unattended(), &waiter.request) else {
+        let (Some(kept), Some(id)) = (waiter.wait_state.between_retries(), &waiter.request_id)
+        else {
             return;
         };
-        let place = GrantedPlace {
+        let place = UnclaimedRequest {
             lock: passed.name.as_lock(),
             owner: waiter.owner.as_owner(),
-            request: id.as_request(),
+            request_id: id.as_request(),
             rank: granted.rank,
-            keep_ms: kept.until.0.saturating_sub(monotonic.0),
+            keep_ms: kept.expires_at.0.saturating_sub(monotonic.0),
         };
-        let ttl = waiter.granted(monotonic, self.max_ttl).ttl;
-        if let Some(channel) = waiter.announces_on() {
+        let ttl = waiter.as_acquire_granted_at(monotonic, self.max_ttl).ttl;
+        if let Some(channel) = waiter.announcement_channel() {
             let span_ms = monotonic.0.saturating_sub(waiter.since.0) + ttl.millis();
-            let message = announcements::message(place.request, token, span_ms);
+            let message = announcements::format_grant_message(place.request_id, token, span_ms);
             self.announcements
-                .send(keys, channel, message, now.monotonic);
-            self.await_claim(&place, token, ttl, None, monotonic);
+                .publish_or_buffer(keys, channel, message, now.monotonic);
+            self.record_unclaimed_grant(&place, token, ttl, None, monotonic);
         } else {
-            notify(keys, waiter);
-            self.await_claim(&place, token, ttl, passed.write.deadline(), monotonic);
+            prompt_retry(keys, waiter);
+            self.record_unclaimed_grant(&place, token, ttl, passed.write.deadline(), monotonic);
         }
     }
 
@@ -115,9 +123,9 @@ impl<C: Client> Engine<C> {
     ///
     /// The retry needs this record only to shorten the lease, or to get its queue position back if the lease has
     /// expired. If neither can happen, nothing is recorded.
-    fn await_claim(
+    fn record_unclaimed_grant(
         &mut self,
-        place: &GrantedPlace<'_>,
+        place: &UnclaimedRequest<'_>,
         token: Token,
         ttl: Ttl,
         lease: Option<Deadline>,
@@ -129,58 +137,59 @@ impl<C: Client> Engine<C> {
         }
         let id = || {
             self.unclaimed
-                .place_id(place.lock, place.owner, place.request)
+                .request_hash(place.lock, place.owner, place.request_id)
         };
-        let grant = Provisional {
-            lease,
-            until: MonotonicMillis(now.0.saturating_add(place.keep_ms)),
-            capped: is_capped.then(|| (id(), place.rank)),
+        let grant = UnclaimedGrant {
+            provisional_deadline: lease,
+            claim_by: MonotonicMillis(now.0.saturating_add(place.keep_ms)),
+            saved_rank: is_capped.then(|| (id(), place.rank)),
         };
         self.unclaimed.insert(token, grant, now);
     }
 
-    /// Undoes grants whose client disconnected before the reply, until the step budget `self.steps` runs out. Handles
-    /// only the lock `of`, or all locks if `of` is `None`.
+    /// Undoes grants whose client disconnected before the reply, until the step budget `self.steps_left` runs out.
+    /// Handles only the lock `of`, or all locks if `of` is `None`.
     ///
     /// A grant to a `QUEUE` request is not released, since the client may reconnect and retry. Instead, its lease is
     /// set to the keep time (the argument of `QUEUE`), capped at `lock.max-ttl`. The lease is left unchanged if the
     /// owner has other holds of the lock, since those depend on the same lease.
-    pub(super) fn return_undelivered(
+    pub(super) fn undo_undelivered_grants(
         &mut self,
         keys: &mut impl Keyspace,
         of: Option<Lock<'_>>,
         now: Now,
     ) {
-        let is_due = |hold: &Undelivered| of.is_none_or(|lock| hold.lock.as_lock() == lock);
-        while self.steps > 0
+        let is_due = |hold: &UndeliveredHold| of.is_none_or(|lock| hold.lock.as_lock() == lock);
+        while self.steps_left > 0
             && let Some(index) = self.undelivered.iter().rposition(is_due)
         {
             let hold = self.undelivered.remove(index);
-            self.steps -= 1;
+            self.steps_left -= 1;
             self.stats.undelivered += 1;
             let (lock, owner) = (hold.lock.as_lock(), hold.owner.as_owner());
             let Ok(state) = keys.state(lock, Requester::of(owner), now.wall.as_millis()) else {
                 continue;
             };
-            self.charge(state.own_permits());
+            self.charge_steps_for(state.own_permits());
             let token = Some(hold.token);
-            if let (Some((keep_ms, rank)), Some(id)) = (hold.place, &hold.request) {
+            if let (Some((keep_ms, rank)), Some(id)) = (hold.keep_ms_and_rank, &hold.request_id) {
                 let keep = self.max_ttl.clamp(Ttl::clamped(keep_ms));
-                let has_more = matches!(&state, LockState::Exclusive(hold) if hold.holds > 1);
+                let has_more = matches!(&state, LockState::Exclusive(hold) if hold.hold_count > 1);
                 if !has_more
-                    && let Renewed::Until(_, deadline) = renew(&state, owner, token, keep, now.wall)
+                    && let RenewDecision::Until(_, deadline) =
+                        renew(&state, owner, token, keep, now.wall)
                 {
                     keys.renew(lock, owner, deadline);
-                    self.lease_changed(keys, lock, token, Some(deadline), now);
+                    self.on_lease_changed(keys, lock, token, Some(deadline), now);
                     let request = id.as_request();
-                    let place = GrantedPlace {
+                    let place = UnclaimedRequest {
                         lock,
                         owner,
-                        request,
+                        request_id: request,
                         rank,
                         keep_ms,
                     };
-                    self.await_claim(
+                    self.record_unclaimed_grant(
                         &place,
                         hold.token,
                         keep,
@@ -188,10 +197,14 @@ impl<C: Client> Engine<C> {
                         now.monotonic.as_millis(),
                     );
                 }
-            } else if let Released::Ended(token, mut remainder) = release(&state, owner, token) {
+            } else if let ReleaseDecision::Ended(token, mut remainder) =
+                release(&state, owner, token)
+            {
                 // The owner's other holds keep the token valid, so a retry would pass as a duplicate and add no hold.
                 // Forget the request's id, so that the retry counts as a new request.
-                if let (Remainder::Record(put), Some(id)) = (&mut remainder, &hold.request) {
+                if let (StateAfterRelease::Record(put), Some(id)) =
+                    (&mut remainder, &hold.request_id)
+                {
                     let id = id.as_request();
                     self.replays
                         .forget_acquire(lock, owner, id, now.monotonic.as_millis());
@@ -201,7 +214,7 @@ impl<C: Client> Engine<C> {
                         put.value = value;
                     }
                 }
-                self.end_hold(keys, lock, owner, token, remainder, now);
+                self.apply_release(keys, lock, owner, token, remainder, now);
             }
         }
     }
@@ -209,10 +222,14 @@ impl<C: Client> Engine<C> {
 
 /// Rejects a waiter. A blocked client gets the error as its reply. Any other client is prompted to retry, provided that
 /// it has a `NOTIFY` channel and `refusal` is not `NotPermitted`.
-pub(super) fn refuse<C: Client>(keys: &mut impl Keyspace, waiter: Waiter<C>, refusal: Refusal) {
-    // `notify` publishes on behalf of the waiter's ACL user, so skip it if that user has lost its permissions.
+pub(super) fn refuse_waiter<C: Client>(
+    keys: &mut impl Keyspace,
+    waiter: Waiter<C>,
+    refusal: Refusal,
+) {
+    // `prompt_retry` publishes on behalf of the waiter's ACL user, so skip it if that user has lost its permissions.
     if refusal != Refusal::NotPermitted {
-        notify(keys, &waiter);
+        prompt_retry(keys, &waiter);
     }
     if let Some(client) = waiter.wait_state.into_client() {
         client.reply(WaitResult::Refused(refusal));
@@ -221,9 +238,9 @@ pub(super) fn refuse<C: Client>(keys: &mut impl Keyspace, waiter: Waiter<C>, ref
 
 /// Prompts a `QUEUE` waiter's client to retry, by publishing the request id on its `NOTIFY` channel. Does nothing if
 /// there is no channel, or if the client is blocked.
-pub(super) fn notify<C>(keys: &mut impl Keyspace, waiter: &Waiter<C>) {
-    if let Some(kept) = waiter.wait_state.unattended()
-        && let (Some(channel), Some(id)) = (&kept.channel, &waiter.request)
+pub(super) fn prompt_retry<C>(keys: &mut impl Keyspace, waiter: &Waiter<C>) {
+    if let Some(kept) = waiter.wait_state.between_retries()
+        && let (Some(channel), Some(id)) = (&kept.channel, &waiter.request_id)
     {
         keys.publish(channel, id.as_request().bytes());
     }

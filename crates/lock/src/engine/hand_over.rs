@@ -1,27 +1,27 @@
 //! Hands freed locks over to their waiters.
 
 use super::Engine;
-use super::deliver::{notify, refuse};
-use crate::delivery::Receipt;
+use super::deliver::{prompt_retry, refuse_waiter};
+use crate::delivery::DeliveryReceipt;
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::name::{Lock, LockName};
 use crate::queue::{Client, HandOver, Offer, Ticket, Waiter};
 use crate::refusal::Refusal;
-use crate::rules::{LockState, Write};
+use crate::rules::{GrantWrite, LockState};
 use crate::time::Now;
 use smallvec::SmallVec;
 
 /// What happened when a lock was offered to its first waiter. It tells the caller whether to offer the lock to the next
 /// waiter too.
-enum Next {
+enum OfferOutcome {
     /// No waiter was granted the lock.
-    Nobody,
+    NotGranted,
     /// A waiter now holds the lock exclusively.
-    Taken,
+    GrantedExclusive,
     /// A waiter got a share of the lock, and the next waiter may get one too.
-    Shared,
+    GrantedShare,
     /// The first waiter was rejected, so the next one may get the lock.
-    HeadIsGone,
+    HeadRefused,
 }
 
 /// Refuses a waiter for several permits on a full server. Any other grant needs about as much memory as its waiter
@@ -41,16 +41,16 @@ fn check_memory<C>(
 impl<C: Client> Engine<C> {
     /// Offers a lock to its waiters in order, until one cannot be granted. If the key has the wrong type or has moved,
     /// the waiters get that error.
-    pub(super) fn offer(&mut self, keys: &mut impl Keyspace, name: &LockName, now: Now) {
+    pub(super) fn offer_to_waiters(&mut self, keys: &mut impl Keyspace, name: &LockName, now: Now) {
         let lock = name.as_lock();
-        while self.has_permitted_head(keys, name, now) {
+        while self.has_eligible_head(keys, name, now) {
             let Some(head) = self.waits.head(name) else {
                 return;
             };
             let offer = match keys.state(lock, head.requester(), now.wall.as_millis()) {
                 Ok(LockState::Free) => None,
                 Ok(state) => {
-                    super::observe(&mut self.fence, &state, now);
+                    super::observe_stored_token(&mut self.fence, &state, now);
                     Some(
                         self.waits
                             .offer(name, &state, false, now, self.max_ttl, &mut self.fence),
@@ -68,20 +68,25 @@ impl<C: Client> Engine<C> {
                 self.waits
                     .offer(name, &state, false, now, self.max_ttl, &mut self.fence)
             });
-            match self.settle(keys, name, offer, now) {
-                Next::Shared | Next::HeadIsGone => {}
-                Next::Nobody | Next::Taken => return,
+            match self.apply_offer(keys, name, offer, now) {
+                OfferOutcome::GrantedShare | OfferOutcome::HeadRefused => {}
+                OfferOutcome::NotGranted | OfferOutcome::GrantedExclusive => return,
             }
         }
     }
 
     /// Frees an exclusive lock: hands it over to the first waiter, or deletes the key.
-    pub(super) fn free(&mut self, keys: &mut impl Keyspace, lock: Lock<'_>, now: Now) {
-        let Some(name) = self.waits.name(lock) else {
+    pub(super) fn hand_over_or_delete(
+        &mut self,
+        keys: &mut impl Keyspace,
+        lock: Lock<'_>,
+        now: Now,
+    ) {
+        let Some(name) = self.waits.contended_name(lock) else {
             return keys.delete(lock);
         };
         // There is no need to delete the key here, since the next holder's grant replaces the old record.
-        while self.has_permitted_head(keys, &name, now) {
+        while self.has_eligible_head(keys, &name, now) {
             let offer = self.waits.offer(
                 &name,
                 &LockState::Free,
@@ -90,15 +95,15 @@ impl<C: Client> Engine<C> {
                 self.max_ttl,
                 &mut self.fence,
             );
-            match self.settle(keys, &name, offer, now) {
-                Next::Nobody => break,
-                Next::Taken => return,
+            match self.apply_offer(keys, &name, offer, now) {
+                OfferOutcome::NotGranted => break,
+                OfferOutcome::GrantedExclusive => return,
                 // The following waiters may get shares too.
-                Next::Shared => return self.offer(keys, &name, now),
-                Next::HeadIsGone => {}
+                OfferOutcome::GrantedShare => return self.offer_to_waiters(keys, &name, now),
+                OfferOutcome::HeadRefused => {}
             }
         }
-        self.waits.note_state(&name, &LockState::Free);
+        self.waits.cache_state(&name, &LockState::Free);
         keys.delete(lock);
     }
 
@@ -108,21 +113,21 @@ impl<C: Client> Engine<C> {
     /// Hand-overs are postponed, and the result is false, in these cases:
     ///
     /// - Grants are paused (the quiet time). All queues are rechecked when the pause ends.
-    /// - The work budget `self.steps` has run out. The timer then rechecks this lock.
+    /// - The work budget `self.steps_left` has run out. The timer then rechecks this lock.
     /// - The first waiter expects its grant by Pub/Sub, but its connection has closed (`is_orphan`).
-    fn has_permitted_head(&mut self, keys: &mut impl Keyspace, name: &LockName, now: Now) -> bool {
-        if self.quiet.left(now) > 0 {
+    fn has_eligible_head(&mut self, keys: &mut impl Keyspace, name: &LockName, now: Now) -> bool {
+        if self.quiet.left_ms(now) > 0 {
             return false;
         }
         while let Some(head) = self.waits.head(name) {
-            if self.steps == 0 {
+            if self.steps_left == 0 {
                 self.waits.schedule_recheck(name.clone());
                 return false;
             }
-            self.steps -= 1;
+            self.steps_left -= 1;
             if head.wait_state.is_abandoned(now.monotonic.as_millis()) {
                 self.stats.timeouts += 1;
-                self.monitor.wait_ended(head, None, now);
+                self.monitor.record_wait_end(head, None, now);
                 self.waits.take_head(name);
                 continue;
             }
@@ -135,8 +140,8 @@ impl<C: Client> Engine<C> {
                 return true;
             };
             if let Some(waiter) = self.waits.take_head(name) {
-                self.steps = self.steps.saturating_sub(waiter.places);
-                refuse(keys, waiter, refusal);
+                self.steps_left = self.steps_left.saturating_sub(waiter.lock_count);
+                refuse_waiter(keys, waiter, refusal);
             }
         }
         false
@@ -155,66 +160,78 @@ impl<C: Client> Engine<C> {
         // The server keeps serving the open connections of a disabled ACL user, so a blocked client may still get the
         // lock. A `QUEUE` request can outlive its connection, so if no client is blocked on it, its user must also be
         // enabled.
-        let is_disabled = waiter.wait_state.unattended().is_some() && !keys.is_enabled(user);
-        if waiter.has_acl_user && (is_disabled || !keys.permits(user, lock)) {
+        let is_disabled =
+            waiter.wait_state.between_retries().is_some() && !keys.is_user_enabled(user);
+        if waiter.has_acl_user && (is_disabled || !keys.acl_allows(user, lock)) {
             return Err(Refusal::NotPermitted);
         }
-        if waiter.watch {
+        if waiter.wants_watchdog {
             let (client, permits) = (waiter.client_id, waiter.mode.permits());
-            self.watches
-                .check_limits(client, &waiter.user, waiter.ttl, permits, waiter.places)?;
+            self.watches.check_limits(
+                client,
+                &waiter.user,
+                waiter.ttl,
+                permits,
+                waiter.lock_count,
+            )?;
         }
         Ok(())
     }
 
     /// Applies the result of an offer: writes the grant, or rejects waiters.
-    fn settle(
+    fn apply_offer(
         &mut self,
         keys: &mut impl Keyspace,
         name: &LockName,
         offer: Result<Offer<C>, Refusal>,
         now: Now,
-    ) -> Next {
+    ) -> OfferOutcome {
         match offer {
-            Ok(Offer::Declined) => Next::Nobody,
+            Ok(Offer::Declined) => OfferOutcome::NotGranted,
             Ok(Offer::Accepted(hand_over)) => {
                 let is_shared = hand_over
                     .locks
                     .iter()
-                    .any(|passed| matches!(passed.write, Write::Share(..)));
+                    .any(|passed| matches!(passed.write, GrantWrite::Share(..)));
                 self.hand_over(keys, hand_over, now);
-                if is_shared { Next::Shared } else { Next::Taken }
+                if is_shared {
+                    OfferOutcome::GrantedShare
+                } else {
+                    OfferOutcome::GrantedExclusive
+                }
             }
-            Ok(Offer::Several(ticket)) => match self.are_free(keys, ticket, name, now) {
-                Ok(true) => {
-                    let offer = self
-                        .waits
-                        .grant_all(ticket, now, self.max_ttl, &mut self.fence);
-                    self.settle(keys, name, offer, now)
-                }
-                Ok(false) => Next::Nobody,
-                // A permission error concerns only the first waiter's user, so the other waiters stay.
-                Err((lock, Refusal::NotPermitted)) => {
-                    if let Some(waiter) = self.waits.take_head(&lock) {
-                        refuse(keys, waiter, Refusal::NotPermitted);
+            Ok(Offer::NeedsOtherLocks(ticket)) => {
+                match self.are_other_locks_free(keys, ticket, name, now) {
+                    Ok(true) => {
+                        let offer =
+                            self.waits
+                                .grant_all(ticket, now, self.max_ttl, &mut self.fence);
+                        self.apply_offer(keys, name, offer, now)
                     }
-                    Next::HeadIsGone
+                    Ok(false) => OfferOutcome::NotGranted,
+                    // A permission error concerns only the first waiter's user, so the other waiters stay.
+                    Err((lock, Refusal::NotPermitted)) => {
+                        if let Some(waiter) = self.waits.take_head(&lock) {
+                            refuse_waiter(keys, waiter, Refusal::NotPermitted);
+                        }
+                        OfferOutcome::HeadRefused
+                    }
+                    Err((lock, refusal)) => {
+                        self.refuse_all_waiters(keys, &lock, &refusal);
+                        OfferOutcome::HeadRefused
+                    }
                 }
-                Err((lock, refusal)) => {
-                    self.refuse_all(keys, &lock, &refusal);
-                    Next::HeadIsGone
-                }
-            },
+            }
             Err(refusal) => {
-                self.refuse_all(keys, name, &refusal);
-                Next::Nobody
+                self.refuse_all_waiters(keys, name, &refusal);
+                OfferOutcome::NotGranted
             }
         }
     }
 
     /// Whether all locks of a multi-key waiter are free. Skips the lock `known`, which the caller has already found
     /// free. Fails if a key has the wrong type, has moved, or is denied by the ACL.
-    fn are_free(
+    fn are_other_locks_free(
         &mut self,
         keys: &mut impl Keyspace,
         ticket: Ticket,
@@ -223,7 +240,7 @@ impl<C: Client> Engine<C> {
     ) -> Result<bool, (LockName, Refusal)> {
         let wall = now.wall.as_millis();
         for looked_at in 0.. {
-            let Some(name) = self.waits.wanted(ticket, looked_at).cloned() else {
+            let Some(name) = self.waits.next_lock_to_check(ticket, looked_at).cloned() else {
                 break;
             };
             if name == *known {
@@ -233,14 +250,14 @@ impl<C: Client> Engine<C> {
             let Some(head) = self.waits.head(&name) else {
                 return Ok(false);
             };
-            if head.has_acl_user && !keys.permits(head.user.name(), lock) {
+            if head.has_acl_user && !keys.acl_allows(head.user.name(), lock) {
                 return Err((name, Refusal::NotPermitted));
             }
             match keys.state(lock, head.requester(), wall) {
                 Ok(LockState::Free) => {}
                 Ok(state) => {
-                    self.waits.note_state(&name, &state);
-                    self.waits.found_held(ticket, looked_at);
+                    self.waits.cache_state(&name, &state);
+                    self.waits.record_held_lock(ticket, looked_at);
                     return Ok(false);
                 }
                 Err(refusal) => return Err((name, refusal)),
@@ -255,64 +272,65 @@ impl<C: Client> Engine<C> {
     /// Stores the grant, and replies to or notifies the new holder.
     fn hand_over(&mut self, keys: &mut impl Keyspace, hand_over: HandOver<C>, now: Now) {
         let token = hand_over.token;
-        // Charge the work budget `self.steps` one step for each additional lock and each additional request. The step
-        // that `has_permitted_head` charged covers the first lock and the first request.
-        let more = hand_over.locks.len() + hand_over.granted.len() - 2;
-        self.steps = self.steps.saturating_sub(more);
+        // Charge the work budget `self.steps_left` one step for each additional lock and each additional request. The
+        // step that `has_eligible_head` charged covers the first lock and the first request.
+        let more = hand_over.locks.len() + hand_over.waiters.len() - 2;
+        self.steps_left = self.steps_left.saturating_sub(more);
         let monotonic = now.monotonic.as_millis();
-        if let Some(first) = hand_over.granted.first() {
+        if let Some(first) = hand_over.waiters.first() {
             let asked = first.waiter.as_acquire();
-            self.charge(asked.mode.permits());
+            self.charge_steps_for(asked.mode.permits());
             for passed in &hand_over.locks {
                 let lock = passed.name.as_lock();
                 self.stats.handovers += 1;
-                if let Some(holder) = &passed.expired {
-                    self.monitor.expired(lock, holder, now);
+                if let Some(holder) = &passed.expired_holder {
+                    self.monitor.record_expiry(lock, holder, now);
                     self.stats.expiries += 1;
-                    keys.notify(lock, LockEvent::Expired);
+                    keys.emit_event(lock, LockEvent::Expired);
                 }
-                self.fence.granted(lock, token, now.wall);
-                keys.grant(lock, asked.owner, asked.request, token, &passed.write);
-                keys.notify(lock, LockEvent::HandedOver);
+                self.fence.record_grant(lock, token, now.wall);
+                keys.grant(lock, asked.owner, asked.request_id, token, &passed.write);
+                keys.emit_event(lock, LockEvent::HandedOver);
             }
         }
         // `publish_grant` may allow the client's retry to shorten the lease, so use it only for a single request on a
         // single lock. If several of the owner's requests were granted together, a retry of one must not shorten the
         // lease that the others rely on.
-        if let ([only], [passed]) = (&*hand_over.granted, &*hand_over.locks) {
+        if let ([only], [passed]) = (&*hand_over.waiters, &*hand_over.locks) {
             self.publish_grant(keys, only, passed, token, now);
         } else {
-            for granted in &hand_over.granted {
-                notify(keys, &granted.waiter);
+            for granted in &hand_over.waiters {
+                prompt_retry(keys, &granted.waiter);
             }
         }
-        let mut receipts: SmallVec<[Receipt; 1]> = SmallVec::new();
-        for granted in hand_over.granted {
-            self.monitor.wait_ended(&granted.waiter, Some(token), now);
-            let hold = granted.hold;
+        let mut receipts: SmallVec<[DeliveryReceipt; 1]> = SmallVec::new();
+        for granted in hand_over.waiters {
+            self.monitor
+                .record_wait_end(&granted.waiter, Some(token), now);
+            let hold = granted.hold_index;
             let receipt = || {
                 if receipts.len() <= hold {
-                    receipts.resize_with(hold + 1, Receipt::default);
+                    receipts.resize_with(hold + 1, DeliveryReceipt::default);
                 }
                 receipts.get(hold).cloned().unwrap_or_default()
             };
-            self.deliver(granted, token, receipt, monotonic);
+            self.deliver_grant(granted, token, receipt, monotonic);
         }
     }
 
     /// Fails if any of `locks` now belongs to another cluster node. Checks only if waiters were recently redirected
-    /// (`has_redirected`).
+    /// (`has_redirected_waiters`).
     ///
     /// While a slot migrates, the server accepts a command if its keys still exist here. But a key can vanish after
     /// that check, because it expires or an earlier command of the transaction releases it. The lock's waiters are then
     /// redirected to the target node and acquire it there. The lock looks free here, but granting it would create a
     /// second holder.
-    pub(super) fn check_still_here(
+    pub(super) fn check_not_migrated(
         &self,
         keys: &mut impl Keyspace,
         locks: &[Lock<'_>],
     ) -> Result<(), Refusal> {
-        if !self.has_redirected {
+        if !self.has_redirected_waiters {
             return Ok(());
         }
         match locks.iter().find_map(|lock| keys.redirection(*lock)) {
@@ -324,21 +342,21 @@ impl<C: Client> Engine<C> {
 
     /// Rejects all waiters of a lock with `refusal`. If the step budget runs out first, the timer rechecks the lock and
     /// handles the remaining waiters.
-    fn refuse_all(&mut self, keys: &mut impl Keyspace, name: &LockName, refusal: &Refusal) {
-        self.has_redirected |= matches!(
+    fn refuse_all_waiters(&mut self, keys: &mut impl Keyspace, name: &LockName, refusal: &Refusal) {
+        self.has_redirected_waiters |= matches!(
             refusal,
             Refusal::Ask(_) | Refusal::Moved(_) | Refusal::TryAgain
         );
-        while self.steps > 0
+        while self.steps_left > 0
             && let Some(waiter) = self.waits.take_head(name)
         {
-            self.steps = self.steps.saturating_sub(waiter.places);
+            self.steps_left = self.steps_left.saturating_sub(waiter.lock_count);
             // A multi-key request gets `TRYAGAIN` instead of `ASK`, because its other keys may not have moved yet.
             let refusal = match refusal {
-                Refusal::Ask(_) if waiter.places > 1 => Refusal::TryAgain,
+                Refusal::Ask(_) if waiter.lock_count > 1 => Refusal::TryAgain,
                 refusal => refusal.clone(),
             };
-            refuse(keys, waiter, refusal);
+            refuse_waiter(keys, waiter, refusal);
         }
         self.waits.schedule_recheck(name.clone());
     }

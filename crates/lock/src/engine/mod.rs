@@ -20,26 +20,26 @@ mod timers;
 mod waiting;
 mod watching;
 
-pub use requests::{Caller, Lease, Outcome, Request, Timeout, Wait};
+pub use requests::{Caller, Outcome, RenewRequest, Request, Timeout, Wait};
 
 use crate::announcements::Announcements;
 use crate::deadlock::MAX_STEPS;
-use crate::delivery::{InFlight, Undelivered};
-use crate::fence::{Fence, Token};
+use crate::delivery::{InFlightGrants, UndeliveredHold};
+use crate::fence::{Token, TokenGenerator};
 use crate::keyspace::Keyspace;
 use crate::lease::Ttl;
 use crate::monitor::Monitor;
 use crate::name::Lock;
 use crate::permits::Permits;
-use crate::queue::{Client, Limits, WaitTable};
-use crate::quiet::{MaxTtl, Quiet};
+use crate::queue::{Client, WaitLimits, WaitTable};
+use crate::quiet::{MaxTtl, QuietTime};
 use crate::record::Owner;
 use crate::refusal::Refusal;
-use crate::replays::Replays;
+use crate::replays::ReplayCache;
 use crate::rules::{LockState, Requester};
 use crate::stats::Stats;
 use crate::time::Now;
-use crate::unclaimed::Unclaimed;
+use crate::unclaimed::UnclaimedGrants;
 use crate::users::Users;
 use crate::watchdog::{Watch, WatchTable};
 
@@ -50,22 +50,22 @@ pub const SLICE: usize = 32;
 #[derive(Debug)]
 pub struct Engine<C: Client> {
     /// The source of fencing tokens.
-    pub fence: Fence,
+    pub fence: TokenGenerator,
     /// All waiting requests, with a queue for each contended lock.
     pub waits: WaitTable<C>,
     /// `QUEUE` waiters left over from a demotion to replica. The timer notifies and removes them in small batches.
-    retired: Vec<WaitTable<C>>,
+    demoted_waits: Vec<WaitTable<C>>,
     /// `WATCHDOG` leases, which the server renews while their connection is open.
     pub watches: WatchTable,
     /// The limits on waiters, which bound the memory that clients can use.
-    pub limits: Limits,
+    pub limits: WaitLimits,
     /// The step budget of a deadlock search. Only tests lower it.
     pub(crate) max_search_steps: usize,
     /// The `lock.max-ttl` setting. It also determines how long grants are paused after a restart or failover.
     pub max_ttl: MaxTtl,
     /// The [quiet time](crate::quiet), which pauses new grants while this server may not know every held lock, as after
     /// a restart or failover.
-    pub quiet: Quiet,
+    pub quiet: QuietTime,
     /// The counters for `INFO lock`.
     pub stats: Stats,
     /// The slow log, and histograms of wait and hold times.
@@ -73,50 +73,50 @@ pub struct Engine<C: Client> {
     /// Usage per ACL user, for the per-user limits.
     users: Users,
     /// The results of recent requests, so that a retry does not take effect twice.
-    pub replays: Replays,
+    pub replays: ReplayCache,
     /// Grant messages for `QUEUE` waiters, buffered until the AOF is written. Otherwise a crash could lose a grant
     /// that its client already relies on.
     pub announcements: Announcements,
     /// Tracks grants to `QUEUE` waiters until their clients retry to collect them. The retry uses this table to replace
     /// a [provisional lease](crate::unclaimed) with the requested TTL, or to get its queue position back if the lease
     /// has already expired. Grants that can need neither have no entry.
-    unclaimed: Unclaimed,
+    unclaimed: UnclaimedGrants,
     /// Tracks grants to blocked clients whose replies the server has not sent yet, to detect grants that reach no
     /// client.
-    in_flight: InFlight,
-    /// Grants that reached no client. `return_undelivered` releases them, so that the lock does not stay unused for a
-    /// whole lease. For a `QUEUE` request, it leaves the client time to retry instead.
-    undelivered: Vec<Undelivered>,
+    in_flight: InFlightGrants,
+    /// Grants that reached no client. `undo_undelivered_grants` releases them, so that the lock does not stay unused
+    /// for a whole lease. For a `QUEUE` request, it leaves the client time to retry instead.
+    undelivered: Vec<UndeliveredHold>,
     /// How many more steps of work the current batch may do. Each batch starts with [`SLICE`] steps.
-    steps: usize,
+    steps_left: usize,
     /// Whether any waiter was redirected to another cluster node since the timer last ran. If so, a lock may have moved
-    /// after the server accepted the current command or transaction, so `check_still_here` must check its location
+    /// after the server accepted the current command or transaction, so `check_not_migrated` must check its location
     /// again.
-    has_redirected: bool,
+    has_redirected_waiters: bool,
 }
 
 impl<C: Client> Default for Engine<C> {
     fn default() -> Self {
         Self {
-            fence: Fence::default(),
+            fence: TokenGenerator::default(),
             waits: WaitTable::default(),
-            retired: Vec::new(),
+            demoted_waits: Vec::new(),
             watches: WatchTable::default(),
             // All limits are 0, so no request can wait until the settings are applied.
-            limits: Limits::default(),
+            limits: WaitLimits::default(),
             max_search_steps: MAX_STEPS,
             max_ttl: MaxTtl::default(),
-            quiet: Quiet::default(),
+            quiet: QuietTime::default(),
             stats: Stats::default(),
             monitor: Monitor::default(),
             users: Users::default(),
-            replays: Replays::default(),
+            replays: ReplayCache::default(),
             announcements: Announcements::default(),
-            unclaimed: Unclaimed::default(),
-            in_flight: InFlight::default(),
+            unclaimed: UnclaimedGrants::default(),
+            in_flight: InFlightGrants::default(),
             undelivered: Vec::new(),
-            steps: 0,
-            has_redirected: false,
+            steps_left: 0,
+            has_redirected_waiters: false,
         }
     }
 }
@@ -124,31 +124,36 @@ impl<C: Client> Default for Engine<C> {
 impl<C: Client> Engine<C> {
     /// Runs one batch of the pending hand-overs for `lock`, so that a command does not find the lock free just because
     /// the timer has yet to grant it to a waiter.
-    pub fn catch_up(&mut self, keys: &mut impl Keyspace, lock: Lock<'_>, now: Now) {
-        self.steps = SLICE;
-        self.catch_up_in_slice(keys, lock, now);
+    pub fn run_pending_hand_overs(&mut self, keys: &mut impl Keyspace, lock: Lock<'_>, now: Now) {
+        self.steps_left = SLICE;
+        self.run_pending_hand_overs_in_slice(keys, lock, now);
     }
 
-    /// Like [`catch_up`](Self::catch_up), but uses what is left of the work budget `self.steps` instead of resetting
-    /// it.
-    fn catch_up_in_slice(&mut self, keys: &mut impl Keyspace, lock: Lock<'_>, now: Now) {
+    /// Like [`run_pending_hand_overs`](Self::run_pending_hand_overs), but uses what is left of the work budget
+    /// `self.steps_left` instead of resetting it.
+    fn run_pending_hand_overs_in_slice(
+        &mut self,
+        keys: &mut impl Keyspace,
+        lock: Lock<'_>,
+        now: Now,
+    ) {
         // Undo the undelivered grants of this lock only, since a command in a cluster cannot access other slots. The
         // timer handles those of other locks.
         if !self.undelivered.is_empty() {
-            self.return_undelivered(keys, Some(lock), now);
+            self.undo_undelivered_grants(keys, Some(lock), now);
         }
         // Skip the queue lookup if the lock is held exclusively, since it cannot be handed over then.
         if !self.waits.is_empty()
             && !keys.is_exclusive(lock)
-            && let Some(name) = self.waits.name(lock)
+            && let Some(name) = self.waits.contended_name(lock)
         {
-            self.offer(keys, &name, now);
+            self.offer_to_waiters(keys, &name, now);
         }
     }
 
-    /// Charges the work budget `self.steps` for writing a share's permits.
-    fn charge(&mut self, permits: Permits) {
-        self.steps = self.steps.saturating_sub(permits.extra_steps());
+    /// Charges the work budget `self.steps_left` for writing a share's permits.
+    fn charge_steps_for(&mut self, permits: Permits) {
+        self.steps_left = self.steps_left.saturating_sub(permits.extra_steps());
     }
 
     /// Rejects a TTL above `lock.max-ttl`.
@@ -162,7 +167,7 @@ impl<C: Client> Engine<C> {
 
     /// Fails with `NOREPLICAS` while this primary is unsure whether its replicas still follow it. The engine must not
     /// extend a lease then, since a new primary could be waiting for this server's leases to expire.
-    fn check_confirmed(&self, now: Now) -> Result<(), Refusal> {
+    fn check_replicas_confirmed(&self, now: Now) -> Result<(), Refusal> {
         if self.quiet.is_unconfirmed(now) {
             Err(Refusal::Unconfirmed)
         } else {
@@ -171,15 +176,15 @@ impl<C: Client> Engine<C> {
     }
 
     /// Checks that watching `locks` keeps the caller within the `WATCHDOG` limits.
-    fn check_watches(
+    fn check_watch_limits(
         &mut self,
         ttl: Ttl,
         locks: &[Lock<'_>],
         caller: &impl Caller<Client = C>,
     ) -> Result<(), Refusal> {
-        let user = caller.with_user(|name| self.users.named(name));
+        let user = caller.with_user(|name| self.users.get_or_insert(name));
         self.watches
-            .check_room(caller.client_id(), &user, ttl, locks)
+            .check_limits_for_locks(caller.client_id(), &user, ttl, locks)
     }
 
     /// Checks the caller's limit on renewals again, once it is known that the watch is for a share, and for which one.
@@ -191,13 +196,13 @@ impl<C: Client> Engine<C> {
         permits: Permits,
         caller: &impl Caller<Client = C>,
     ) -> Result<(), Refusal> {
-        let user = caller.with_user(|name| self.users.named(name));
+        let user = caller.with_user(|name| self.users.get_or_insert(name));
         self.watches
-            .check_share(caller.client_id(), &user, ttl, permits, lock, token)
+            .check_rate_for_share(caller.client_id(), &user, ttl, permits, lock, token)
     }
 
     /// Starts the watchdog's renewals of a lease, and ties them to the caller's connection.
-    fn watch(
+    fn start_watch(
         &mut self,
         lock: Lock<'_>,
         owner: Owner<'_>,
@@ -206,16 +211,16 @@ impl<C: Client> Engine<C> {
         now: Now,
         caller: &impl Caller<Client = C>,
     ) {
-        let user = caller.with_user(|name| self.users.named(name));
+        let user = caller.with_user(|name| self.users.get_or_insert(name));
         let watch = Watch::new(owner.into(), token, ttl, permits, user);
         let monotonic = now.monotonic.as_millis();
         self.watches
-            .watch(lock.into(), caller.client_id(), watch, monotonic);
+            .start(lock.into(), caller.client_id(), watch, monotonic);
     }
 }
 
 /// Fails with `WRONGTYPE` if any key holds something other than a lock.
-fn check_types(
+fn check_key_types(
     keys: &mut impl Keyspace,
     locks: &[Lock<'_>],
     owner: Owner<'_>,
@@ -229,7 +234,7 @@ fn check_types(
 
 /// Reports the highest token in `state` to the token generator `fence`, so that later grants get higher tokens. The
 /// generator ignores a token that is too far ahead of `now`.
-pub fn observe(fence: &mut Fence, state: &LockState<'_>, now: Now) {
+pub fn observe_stored_token(fence: &mut TokenGenerator, state: &LockState<'_>, now: Now) {
     if let Some(token) = state.highest_token() {
         fence.observe(token, now.wall);
     }

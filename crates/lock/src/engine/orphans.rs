@@ -1,7 +1,7 @@
 //! Handles [`QUEUE` waiters whose connection has closed](crate::queue::Orphans), called orphans. Only a waiter that has
 //! opted in to [grant messages](crate::announcements) can become an orphan.
 
-use super::deliver::notify;
+use super::deliver::prompt_retry;
 use super::{Caller, Engine, SLICE};
 use crate::keyspace::Keyspace;
 use crate::name::Lock;
@@ -13,21 +13,21 @@ impl<C: Client> Engine<C> {
     /// If this request retries an [orphaned](crate::queue::Orphans) `QUEUE` waiter, attaches that waiter to the
     /// caller's connection and schedules a recheck. The lock may have become free while the waiter had no connection.
     #[cold]
-    pub(super) fn adopt(
+    pub(super) fn reattach_orphan(
         &mut self,
         lock: Lock<'_>,
         asked: &Acquire<'_>,
         caller: &impl Caller,
         now: MonotonicMillis,
     ) {
-        if let Some(ticket) = self.place_of(lock, asked)
+        if let Some(ticket) = self.find_queued_ticket(lock, asked)
             && let Some(waiter) = self.waits.waiter(ticket)
             && self.waits.is_orphan(waiter)
             && let Some(channel) = waiter.wait_state.grant_channel().cloned()
         {
-            self.waits.orphans.came_back(channel, now);
-            self.waits.move_to(ticket, caller.client_id());
-            self.waits.schedule_recheck(self.waits.shared_name(lock));
+            self.waits.orphans.record_reconnect(channel, now);
+            self.waits.move_to_client(ticket, caller.client_id());
+            self.waits.schedule_recheck(self.waits.owned_name(lock));
         }
     }
 
@@ -35,10 +35,10 @@ impl<C: Client> Engine<C> {
     /// dropped later if no retry arrives.
     pub(super) fn check_orphans(&mut self, keys: &mut impl Keyspace, now: Now) {
         for _ in 0..SLICE {
-            match self.waits.orphans.step(now.monotonic.as_millis()) {
+            match self.waits.orphans.next_step(now.monotonic.as_millis()) {
                 Some(OrphanStep::Notify(ticket)) => {
                     if let Some(waiter) = self.waits.waiter(ticket) {
-                        notify(keys, waiter);
+                        prompt_retry(keys, waiter);
                     }
                 }
                 Some(OrphanStep::Drop(ticket)) => self.drop_orphan(ticket, now),
@@ -54,13 +54,13 @@ impl<C: Client> Engine<C> {
             && self
                 .waits
                 .orphans
-                .spare(&channel, now.monotonic.as_millis())
+                .postpone_drop(&channel, now.monotonic.as_millis())
         {
             return;
         }
         self.stats.timeouts += 1;
         if let Some(waiter) = self.waits.leave(ticket) {
-            self.monitor.wait_ended(&waiter, None, now);
+            self.monitor.record_wait_end(&waiter, None, now);
         }
     }
 }

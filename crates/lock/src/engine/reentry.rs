@@ -8,17 +8,17 @@
 //! Its owner's deferred requests skip the queue, because the other waiters are waiting for that owner to release.
 
 use super::Engine;
-use super::deliver::{notify, refuse};
-use crate::delivery::{Receipt, WaitResult};
+use super::deliver::{prompt_retry, refuse_waiter};
+use crate::delivery::{DeliveryReceipt, WaitResult};
 use crate::fence::Token;
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::lease::Deadline;
-use crate::name::{Lock, LockName, Locks};
-use crate::queue::{Client, Granted, Ticket};
+use crate::name::{Lock, LockName, LockNames};
+use crate::queue::{Client, GrantedWaiter, Ticket};
 use crate::record::Owner;
 use crate::refusal::Refusal;
-use crate::replays::Recorded;
-use crate::rules::{self, Acquire, Acquired, Put};
+use crate::replays::RecordedResult;
+use crate::rules::{self, Acquire, AcquireDecision, RecordWrite};
 use crate::time::Now;
 
 impl<C: Client> Engine<C> {
@@ -28,14 +28,14 @@ impl<C: Client> Engine<C> {
         keys: &mut impl Keyspace,
         lock: Lock<'_>,
         token: Token,
-        put: &Put,
+        put: &RecordWrite,
         now: Now,
     ) {
         self.stats.reentries += 1;
         self.unclaimed.remove(token);
-        keys.put(lock, put);
-        keys.notify(lock, LockEvent::Reentered);
-        self.lease_changed(keys, lock, Some(token), put.deadline, now);
+        keys.put_record(lock, put);
+        keys.emit_event(lock, LockEvent::Reentered);
+        self.on_lease_changed(keys, lock, Some(token), put.deadline, now);
     }
 
     /// Handles a retry of a request that was already granted, by restarting the lease with the requested TTL. `current`
@@ -43,7 +43,7 @@ impl<C: Client> Engine<C> {
     ///
     /// The lease is never shortened, except when a `QUEUE` request first collects a grant that has a [provisional
     /// lease](crate::unclaimed).
-    pub(super) fn repeat(
+    pub(super) fn restart_lease_for_retry(
         &mut self,
         keys: &mut impl Keyspace,
         lock: Lock<'_>,
@@ -53,29 +53,29 @@ impl<C: Client> Engine<C> {
         now: Now,
     ) {
         let owner = asked.owner;
-        self.stats.repetitions += 1;
-        if let Some(id) = asked.request {
-            self.in_flight.repeat(token, id);
+        self.stats.retries += 1;
+        if let Some(id) = asked.request_id {
+            self.in_flight.record_retry(token, id);
         }
         // This reply tells the owner about its hold, so the grant must no longer be undone.
         self.undelivered.retain(|hold| {
             (hold.lock.as_lock(), hold.owner.as_owner(), hold.token) != (lock, owner, token)
         });
-        let lease = rules::lease(asked.mode.is_shared(), asked.ttl, now.wall.as_millis());
+        let lease = rules::lease_deadline(asked.mode.is_shared(), asked.ttl, now.wall.as_millis());
         let is_first_claim = self
             .unclaimed
             .claim(token, current, now.monotonic.as_millis());
         if is_first_claim || current.is_some_and(|current| lease > current) {
             keys.renew(lock, owner, lease);
-            self.lease_changed(keys, lock, Some(token), Some(lease), now);
+            self.on_lease_changed(keys, lock, Some(token), Some(lease), now);
         }
     }
 
     /// Removes a holder's `QUEUE` request that was deferred while grants were paused (the quiet time). Call it when a
     /// retry of the request has been granted, so that the queued request is not granted as well.
-    pub(super) fn leave_deferred(&mut self, lock: Lock<'_>, asked: &Acquire<'_>) {
+    pub(super) fn dequeue_deferred(&mut self, lock: Lock<'_>, asked: &Acquire<'_>) {
         if !self.waits.deferred.is_empty()
-            && let Some(ticket) = self.place_of(lock, asked)
+            && let Some(ticket) = self.find_queued_ticket(lock, asked)
             && self.waits.deferred.contains(&ticket)
             && let Some(waiter) = self.waits.leave(ticket)
             && let Some(client) = waiter.wait_state.into_client()
@@ -86,7 +86,7 @@ impl<C: Client> Engine<C> {
 
     /// Removes the deferred retries of the requests that were granted under `token`. Call it when that hold is
     /// released. Otherwise they would get the lock again after the quiet time, and nobody would release it.
-    pub(super) fn end_deferred(
+    pub(super) fn refuse_deferred_retries(
         &mut self,
         keys: &mut impl Keyspace,
         lock: Lock<'_>,
@@ -98,12 +98,15 @@ impl<C: Client> Engine<C> {
         }
         for ticket in self.waits.tickets_of(lock, owner) {
             if self.waits.deferred.contains(&ticket)
-                && let Some(id) = self.waits.waiter(ticket).and_then(|it| it.request.as_ref())
-                && self.replays.acquire(lock, owner, id.as_request())
-                    == Some(Recorded::Acquire(token))
+                && let Some(id) = self
+                    .waits
+                    .waiter(ticket)
+                    .and_then(|it| it.request_id.as_ref())
+                && self.replays.find_acquire(lock, owner, id.as_request())
+                    == Some(RecordedResult::Acquire(token))
                 && let Some(waiter) = self.waits.leave(ticket)
             {
-                refuse(keys, waiter, Refusal::Ended);
+                refuse_waiter(keys, waiter, Refusal::Ended);
             }
         }
     }
@@ -111,44 +114,51 @@ impl<C: Client> Engine<C> {
     /// Processes one batch of the re-entries and retries that were queued while grants were paused (the quiet time).
     /// Does nothing until that pause is over. Returns false if a request must wait because the server refuses writes.
     pub(super) fn resume_deferred(&mut self, keys: &mut impl Keyspace, now: Now) -> bool {
-        while self.steps > 0
+        while self.steps_left > 0
             && let Some(&ticket) = self.waits.deferred.first()
-            && self.quiet.left(now) == 0
+            && self.quiet.left_ms(now) == 0
         {
-            if let Some(name) = self.waits.wanted(ticket, 0).cloned() {
+            if let Some(name) = self.waits.next_lock_to_check(ticket, 0).cloned() {
                 if !keys.accepts_writes(name.as_lock()) {
                     return false;
                 }
-                self.resume(keys, ticket, &name, now);
+                self.resume_one_deferred(keys, ticket, &name, now);
             }
             self.waits.deferred.remove(&ticket);
-            self.steps = self.steps.saturating_sub(1);
+            self.steps_left = self.steps_left.saturating_sub(1);
         }
         true
     }
 
     /// Resumes one re-entry or retry that was queued while grants were paused. If the owner no longer holds the lock,
     /// the request stays queued as an ordinary waiter.
-    fn resume(&mut self, keys: &mut impl Keyspace, ticket: Ticket, name: &LockName, now: Now) {
+    fn resume_one_deferred(
+        &mut self,
+        keys: &mut impl Keyspace,
+        ticket: Ticket,
+        name: &LockName,
+        now: Now,
+    ) {
         let (lock, monotonic) = (name.as_lock(), now.monotonic.as_millis());
         let Some(waiter) = self.waits.waiter(ticket) else {
             return;
         };
         let mut asked = waiter.as_acquire();
-        if let Some(id) = asked.request
-            && let Some(Recorded::Acquire(token)) = self.replays.acquire(lock, asked.owner, id)
+        if let Some(id) = asked.request_id
+            && let Some(RecordedResult::Acquire(token)) =
+                self.replays.find_acquire(lock, asked.owner, id)
         {
-            asked.granted = Some(token);
+            asked.earlier_token = Some(token);
         }
         let Ok(state) = keys.state(lock, asked.requester(), now.wall.as_millis()) else {
             return;
         };
-        let current = state.own(asked.owner).and_then(|own| own.deadline);
+        let current = state.hold_of(asked.owner).and_then(|own| own.deadline);
         let decision = match rules::acquire(&state, &asked, true, now.wall, &mut self.fence) {
-            Acquired::Reentered(token, put) => Ok((token, Some(put))),
-            Acquired::Repeated(token, _) => Ok((token, None)),
-            Acquired::OtherPermits(held) => Err(Refusal::OtherPermits(held)),
-            Acquired::TooManyHolds => Err(Refusal::TooManyHolds),
+            AcquireDecision::Reentered(token, put) => Ok((token, Some(put))),
+            AcquireDecision::Repeated(token, _) => Ok((token, None)),
+            AcquireDecision::PermitsMismatch(held) => Err(Refusal::PermitsMismatch(held)),
+            AcquireDecision::TooManyHolds => Err(Refusal::TooManyHolds),
             _ => return,
         };
         let Some(waiter) = self.waits.leave(ticket) else {
@@ -156,28 +166,28 @@ impl<C: Client> Engine<C> {
         };
         // If no client is blocked on the request, leave the grant to the client's next retry. If we added a hold now
         // and the client never came back, nobody would release that hold.
-        if waiter.wait_state.unattended().is_some() {
-            return notify(keys, &waiter);
+        if waiter.wait_state.between_retries().is_some() {
+            return prompt_retry(keys, &waiter);
         }
         let (token, receipt) = match self.check_waiter(keys, lock, &waiter).and(decision) {
             Ok((token, Some(put))) => {
                 self.reenter(keys, lock, token, &put, now);
-                (token, Receipt::default())
+                (token, DeliveryReceipt::default())
             }
             Ok((token, None)) => {
-                self.charge(waiter.mode.permits());
-                self.repeat(keys, lock, &waiter.as_acquire(), token, current, now);
-                (token, Receipt::delivered())
+                self.charge_steps_for(waiter.mode.permits());
+                self.restart_lease_for_retry(keys, lock, &waiter.as_acquire(), token, current, now);
+                (token, DeliveryReceipt::delivered())
             }
-            Err(refusal) => return refuse(keys, waiter, refusal),
+            Err(refusal) => return refuse_waiter(keys, waiter, refusal),
         };
-        self.monitor.wait_ended(&waiter, Some(token), now);
-        let granted = Granted {
+        self.monitor.record_wait_end(&waiter, Some(token), now);
+        let granted = GrantedWaiter {
             rank: ticket.rank(waiter.since),
             waiter,
-            locks: Locks::from_iter([name.clone()]),
-            hold: 0,
+            locks: LockNames::from_iter([name.clone()]),
+            hold_index: 0,
         };
-        self.deliver(granted, token, || receipt, monotonic);
+        self.deliver_grant(granted, token, || receipt, monotonic);
     }
 }

@@ -1,14 +1,14 @@
 //! Releasing locks.
 
-use super::{Engine, SLICE, check_types, observe};
+use super::{Engine, SLICE, check_key_types, observe_stored_token};
 use crate::fence::Token;
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::name::Lock;
 use crate::queue::Client;
 use crate::record::{Owner, RequestId};
 use crate::refusal::Refusal;
-use crate::replays::{Recorded, Subject};
-use crate::rules::{self, Done, Released, Remainder, Requester};
+use crate::replays::{RecordedResult, RequestKey};
+use crate::rules::{self, HoldUpdate, ReleaseDecision, Requester, StateAfterRelease};
 use crate::time::Now;
 
 impl<C: Client> Engine<C> {
@@ -21,8 +21,8 @@ impl<C: Client> Engine<C> {
         token: Option<Token>,
         request: Option<RequestId<'_>>,
         now: Now,
-    ) -> Result<Done, Refusal> {
-        self.steps = SLICE;
+    ) -> Result<HoldUpdate, Refusal> {
+        self.steps_left = SLICE;
         self.release_in_slice(keys, lock, owner, token, request, now)
     }
 
@@ -33,9 +33,9 @@ impl<C: Client> Engine<C> {
         locks: &[Lock<'_>],
         owner: Owner<'_>,
         now: Now,
-    ) -> Result<Vec<Done>, Refusal> {
-        check_types(keys, locks, owner, now)?;
-        self.steps = SLICE;
+    ) -> Result<Vec<HoldUpdate>, Refusal> {
+        check_key_types(keys, locks, owner, now)?;
+        self.steps_left = SLICE;
         let release = |lock: &Lock<'_>| self.release_in_slice(keys, *lock, owner, None, None, now);
         locks.iter().map(release).collect()
     }
@@ -48,41 +48,45 @@ impl<C: Client> Engine<C> {
         token: Option<Token>,
         request: Option<RequestId<'_>>,
         now: Now,
-    ) -> Result<Done, Refusal> {
+    ) -> Result<HoldUpdate, Refusal> {
         let monotonic = now.monotonic.as_millis();
         if let Some(id) = request
-            && let Some(Recorded::Release(done)) =
-                self.replays.find(lock, owner, Subject::Release(id))
+            && let Some(RecordedResult::Release(done)) =
+                self.replays.find(lock, owner, RequestKey::Release(id))
         {
-            self.stats.repetitions += 1;
+            self.stats.retries += 1;
             return Ok(done);
         }
-        self.catch_up_in_slice(keys, lock, now);
+        self.run_pending_hand_overs_in_slice(keys, lock, now);
         let state = keys.state(lock, Requester::of(owner), now.wall.as_millis())?;
-        observe(&mut self.fence, &state, now);
+        observe_stored_token(&mut self.fence, &state, now);
         let decision = rules::release(&state, owner, token);
         let done = match decision {
-            Released::Ended(ended, remainder) => {
+            ReleaseDecision::Ended(ended, remainder) => {
                 self.stats.releases += 1;
                 // When the owner's last hold ends, remember its token, so that late duplicates get the right reply. A
                 // duplicate release is matched by `TOKEN`, and a duplicate acquire by `REQID`. If neither option was
                 // used, there is no need to remember the token.
-                let may_return = token.is_some() || state.may_have_request();
-                if let Some(ended) = ended.filter(|_| may_return && remainder.is_last()) {
-                    self.end_deferred(keys, lock, owner, ended);
-                    self.replays.note_ended(lock, owner, ended, monotonic);
+                let may_return = token.is_some() || state.may_have_request_id();
+                if let Some(ended) = ended.filter(|_| may_return && remainder.was_last_hold()) {
+                    self.refuse_deferred_retries(keys, lock, owner, ended);
+                    self.replays
+                        .remember_released(lock, owner, ended, monotonic);
                     if request.is_some() && token.is_some() {
-                        let (release, recorded) =
-                            (Subject::ReleaseWithId(ended), Recorded::Release(Done::Yes));
-                        self.replays.note(lock, owner, release, recorded, monotonic);
+                        let (release, recorded) = (
+                            RequestKey::ReleaseWithId(ended),
+                            RecordedResult::Release(HoldUpdate::Applied),
+                        );
+                        self.replays
+                            .remember(lock, owner, release, recorded, monotonic);
                     }
                 }
-                if let Some(ended) = ended.filter(|_| remainder.is_last()) {
-                    self.monitor.released(lock, owner, ended, now);
+                if let Some(ended) = ended.filter(|_| remainder.was_last_hold()) {
+                    self.monitor.record_release(lock, owner, ended, now);
                 }
-                keys.notify(lock, LockEvent::Released);
-                self.end_hold(keys, lock, owner, ended, remainder, now);
-                Done::Yes
+                keys.emit_event(lock, LockEvent::Released);
+                self.apply_release(keys, lock, owner, ended, remainder, now);
+                HoldUpdate::Applied
             }
             missed => {
                 // No hold matches the owner and token. The client may be resending a release whose reply was lost, and
@@ -91,21 +95,22 @@ impl<C: Client> Engine<C> {
                     .filter(|_| request.is_none())
                     .is_some_and(|token| self.replays.was_released_without_id(lock, owner, token));
                 if is_done {
-                    self.stats.repetitions += 1;
-                    return Ok(Done::Yes);
+                    self.stats.retries += 1;
+                    return Ok(HoldUpdate::Applied);
                 }
                 self.stats.stale_releases += 1;
-                self.count_loss(lock, owner, token);
-                if missed == Released::NoLock {
-                    Done::NoLock
+                self.count_lost_lease(lock, owner, token);
+                if missed == ReleaseDecision::NoLock {
+                    HoldUpdate::NoLock
                 } else {
-                    Done::NotYours
+                    HoldUpdate::NotYours
                 }
             }
         };
         if let Some(id) = request {
-            let (release, recorded) = (Subject::Release(id), Recorded::Release(done));
-            self.replays.note(lock, owner, release, recorded, monotonic);
+            let (release, recorded) = (RequestKey::Release(id), RecordedResult::Release(done));
+            self.replays
+                .remember(lock, owner, release, recorded, monotonic);
         }
         Ok(done)
     }
@@ -113,7 +118,12 @@ impl<C: Client> Engine<C> {
     /// Counts a failed release or renewal in `lost_leases` if it named a token, unless the holder is known to have
     /// released that hold itself. An earlier release with both `TOKEN` and `REQID` does not prove that, because an
     /// operator's forced release also has both options.
-    pub(super) fn count_loss(&mut self, lock: Lock<'_>, owner: Owner<'_>, token: Option<Token>) {
+    pub(super) fn count_lost_lease(
+        &mut self,
+        lock: Lock<'_>,
+        owner: Owner<'_>,
+        token: Option<Token>,
+    ) {
         let is_lost =
             token.is_some_and(|token| !self.replays.was_released_without_id(lock, owner, token));
         self.stats.lost_leases += u64::from(is_lost);
@@ -121,30 +131,30 @@ impl<C: Client> Engine<C> {
 
     /// Applies a release: stores what is left of the lock (`remainder`), and offers the lock to its waiters if this was
     /// the owner's last hold.
-    pub fn end_hold(
+    pub fn apply_release(
         &mut self,
         keys: &mut impl Keyspace,
         lock: Lock<'_>,
         owner: Owner<'_>,
         token: Option<Token>,
-        remainder: Remainder,
+        remainder: StateAfterRelease,
         now: Now,
     ) {
         if let Some(token) = token {
             self.unclaimed.remove(token);
         }
         match remainder {
-            Remainder::Free => {
-                self.watches.end_hold(lock, token);
-                self.free(keys, lock, now);
+            StateAfterRelease::Free => {
+                self.watches.end_watches_of_hold(lock, token);
+                self.hand_over_or_delete(keys, lock, now);
             }
-            Remainder::Record(put) => keys.put(lock, &put),
-            Remainder::HashCount(holds) => keys.set_hash_count(lock, owner, holds),
-            Remainder::OtherShares => {
-                self.watches.end_hold(lock, token);
+            StateAfterRelease::Record(put) => keys.put_record(lock, &put),
+            StateAfterRelease::HashCount(holds) => keys.set_hash_count(lock, owner, holds),
+            StateAfterRelease::OtherShares => {
+                self.watches.end_watches_of_hold(lock, token);
                 keys.remove_share(lock, owner);
-                if let Some(name) = self.waits.name(lock) {
-                    self.offer(keys, &name, now);
+                if let Some(name) = self.waits.contended_name(lock) {
+                    self.offer_to_waiters(keys, &name, now);
                 }
             }
         }

@@ -1,6 +1,6 @@
 //! Renewing leases.
 
-use super::{Caller, Engine, Lease, SLICE, check_types, observe};
+use super::{Caller, Engine, RenewRequest, SLICE, check_key_types, observe_stored_token};
 use crate::fence::Token;
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::lease::Deadline;
@@ -8,7 +8,7 @@ use crate::name::Lock;
 use crate::permits::Permits;
 use crate::queue::Client;
 use crate::refusal::Refusal;
-use crate::rules::{self, Done, Renewed, Requester};
+use crate::rules::{self, HoldUpdate, RenewDecision, Requester};
 use crate::time::Now;
 
 impl<C: Client> Engine<C> {
@@ -17,11 +17,11 @@ impl<C: Client> Engine<C> {
         &mut self,
         keys: &mut impl Keyspace,
         lock: Lock<'_>,
-        lease: &Lease<'_>,
+        lease: &RenewRequest<'_>,
         now: Now,
         caller: &impl Caller<Client = C>,
-    ) -> Result<Done, Refusal> {
-        self.steps = SLICE;
+    ) -> Result<HoldUpdate, Refusal> {
+        self.steps_left = SLICE;
         self.renew_in_slice(keys, lock, lease, now, caller)
     }
 
@@ -30,12 +30,12 @@ impl<C: Client> Engine<C> {
         &mut self,
         keys: &mut impl Keyspace,
         locks: &[Lock<'_>],
-        lease: &Lease<'_>,
+        lease: &RenewRequest<'_>,
         now: Now,
         caller: &impl Caller<Client = C>,
-    ) -> Result<Vec<Done>, Refusal> {
-        check_types(keys, locks, lease.owner, now)?;
-        self.steps = SLICE;
+    ) -> Result<Vec<HoldUpdate>, Refusal> {
+        check_key_types(keys, locks, lease.owner, now)?;
+        self.steps_left = SLICE;
         let renew = |lock: &Lock<'_>| self.renew_in_slice(keys, *lock, lease, now, caller);
         locks.iter().map(renew).collect()
     }
@@ -44,25 +44,27 @@ impl<C: Client> Engine<C> {
         &mut self,
         keys: &mut impl Keyspace,
         lock: Lock<'_>,
-        lease: &Lease<'_>,
+        lease: &RenewRequest<'_>,
         now: Now,
         caller: &impl Caller<Client = C>,
-    ) -> Result<Done, Refusal> {
+    ) -> Result<HoldUpdate, Refusal> {
         self.check_ttl(lease.ttl)?;
-        self.check_confirmed(now)?;
-        if lease.watch {
-            self.check_watches(lease.ttl, &[lock], caller)?;
+        self.check_replicas_confirmed(now)?;
+        if lease.wants_watchdog {
+            self.check_watch_limits(lease.ttl, &[lock], caller)?;
         }
-        self.catch_up_in_slice(keys, lock, now);
+        self.run_pending_hand_overs_in_slice(keys, lock, now);
         let state = keys.state(lock, Requester::of(lease.owner), now.wall.as_millis())?;
-        observe(&mut self.fence, &state, now);
+        observe_stored_token(&mut self.fence, &state, now);
         match rules::renew(&state, lease.owner, lease.token, lease.ttl, now.wall) {
             // A lock that other software wrote has no token. Refuse `WATCHDOG` for it, because the watchdog needs the
             // token to tell this hold from a later one of the same owner.
-            Renewed::Until(None, _) if lease.watch => Err(Refusal::WatchWithoutToken),
-            Renewed::Until(token, deadline) => {
+            RenewDecision::Until(None, _) if lease.wants_watchdog => {
+                Err(Refusal::WatchWithoutToken)
+            }
+            RenewDecision::Until(token, deadline) => {
                 let mut permits = Permits::ONE;
-                if let Some(token) = token.filter(|_| lease.watch) {
+                if let Some(token) = token.filter(|_| lease.wants_watchdog) {
                     if state.is_shared() {
                         permits = state.own_permits();
                         self.check_watched_share(lock, Some(token), lease.ttl, permits, caller)?;
@@ -75,28 +77,28 @@ impl<C: Client> Engine<C> {
                     self.unclaimed.remove(token);
                 }
                 keys.renew(lock, lease.owner, deadline);
-                keys.notify(lock, LockEvent::Renewed);
-                self.lease_changed(keys, lock, token, Some(deadline), now);
-                if let Some(token) = token.filter(|_| lease.watch) {
-                    self.watch(lock, lease.owner, token, (lease.ttl, permits), now, caller);
+                keys.emit_event(lock, LockEvent::Renewed);
+                self.on_lease_changed(keys, lock, token, Some(deadline), now);
+                if let Some(token) = token.filter(|_| lease.wants_watchdog) {
+                    self.start_watch(lock, lease.owner, token, (lease.ttl, permits), now, caller);
                 }
-                Ok(Done::Yes)
+                Ok(HoldUpdate::Applied)
             }
-            Renewed::NotYours => {
+            RenewDecision::NotYours => {
                 self.stats.stale_renewals += 1;
-                self.count_loss(lock, lease.owner, lease.token);
-                Ok(Done::NotYours)
+                self.count_lost_lease(lock, lease.owner, lease.token);
+                Ok(HoldUpdate::NotYours)
             }
-            Renewed::NoLock => {
+            RenewDecision::NoLock => {
                 self.stats.stale_renewals += 1;
-                self.count_loss(lock, lease.owner, lease.token);
-                Ok(Done::NoLock)
+                self.count_lost_lease(lock, lease.owner, lease.token);
+                Ok(HoldUpdate::NoLock)
             }
         }
     }
 
     /// Reschedules the watchdog and the waiters' expiry check after a lease's deadline has changed.
-    pub fn lease_changed(
+    pub fn on_lease_changed(
         &mut self,
         keys: &mut impl Keyspace,
         lock: Lock<'_>,
@@ -107,13 +109,13 @@ impl<C: Client> Engine<C> {
         if let Some((token, deadline)) = token.zip(deadline)
             && !self.watches.is_empty()
         {
-            let left = deadline.left(now.wall.as_millis()).unsigned_abs();
+            let left = deadline.left_ms(now.wall.as_millis()).unsigned_abs();
             let monotonic = now.monotonic.as_millis();
-            self.watches.note_lease(lock, token, left, monotonic);
+            self.watches.on_lease_changed(lock, token, left, monotonic);
         }
-        if let Some(name) = self.waits.name(lock) {
+        if let Some(name) = self.waits.contended_name(lock) {
             let next_expiry = keys.next_expiry(lock, now.wall.as_millis());
-            self.waits.note_deadline(&name, next_expiry);
+            self.waits.cache_deadline(&name, next_expiry);
         }
     }
 }

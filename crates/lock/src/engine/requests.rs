@@ -42,7 +42,7 @@ pub enum Timeout {
 
 impl Timeout {
     /// When the timeout expires, or `None` if it never does.
-    pub(super) fn end(self, now: MonotonicMillis) -> Option<MonotonicMillis> {
+    pub(super) fn deadline(self, now: MonotonicMillis) -> Option<MonotonicMillis> {
         match self {
             Self::Forever => None,
             Self::Millis(ms) => Some(MonotonicMillis(now.0.saturating_add(ms.get()))),
@@ -59,24 +59,24 @@ pub enum Wait<'a> {
     Block(Timeout),
     /// `QUEUE`: keep the request in the queue for as long as the client retries it at least every `keep_ms`. If `BLOCK`
     /// was given too, `poll` is its timeout, and the client is also blocked for up to that long.
-    Keep {
+    Queue {
         keep_ms: u64,
         channel: Option<&'a [u8]>,
         poll: Option<Timeout>,
     },
     /// `QUEUE 0`: leave the queue.
-    GiveUp,
+    LeaveQueue,
 }
 
 /// A request for a lock.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
-    pub asked: Acquire<'a>,
+    pub acquire: Acquire<'a>,
     pub wait: Wait<'a>,
     /// `WATCHDOG`: whether the server should renew the lease on the client's behalf.
-    pub watch: bool,
+    pub wants_watchdog: bool,
     /// `TOKEN`: re-enter only the hold with this token. Such a request never makes a new grant, and never waits.
-    pub held_by: Option<Token>,
+    pub reentry_token: Option<Token>,
     /// Whether the engine should refuse new requests and re-entries with `OOM`, because the server's memory is full.
     pub is_out_of_memory: bool,
 }
@@ -84,12 +84,12 @@ pub struct Request<'a> {
 impl Request<'_> {
     /// Whether the request fails immediately, without touching the queue, if the lock is busy. False for `QUEUE 0`,
     /// which still has to leave the queue.
-    pub(super) fn is_over(&self, caller: &impl Caller) -> bool {
+    pub(super) fn fails_if_busy(&self, caller: &impl Caller) -> bool {
         match self.wait {
-            _ if self.held_by.is_some() => true,
+            _ if self.reentry_token.is_some() => true,
             Wait::No => true,
             Wait::Block(_) => !caller.may_block(),
-            Wait::Keep { .. } | Wait::GiveUp => false,
+            Wait::Queue { .. } | Wait::LeaveQueue => false,
         }
     }
 }
@@ -104,15 +104,15 @@ pub enum Outcome {
     /// The request has a place in the queue.
     Queued,
     /// No reply is due now: the client is blocked.
-    Waits,
+    Blocked,
 }
 
 /// The lease that a renewal asks for.
 #[derive(Clone, Copy, Debug)]
-pub struct Lease<'a> {
+pub struct RenewRequest<'a> {
     pub owner: Owner<'a>,
     pub ttl: Ttl,
     /// If set, renew only the grant with this token.
     pub token: Option<Token>,
-    pub watch: bool,
+    pub wants_watchdog: bool,
 }

@@ -17,24 +17,24 @@ impl<C: Client> Engine<C> {
         let renewal = self.watches.next_due().map(MonotonicMillis::as_micros);
         let grants = self.quiet.until().filter(|_| !self.waits.is_empty());
         let wakeup = waits
-            .and_at(renewal)
-            .and_at(grants.map(MonotonicMillis::as_micros));
+            .with_deadline(renewal)
+            .with_deadline(grants.map(MonotonicMillis::as_micros));
         let may_resume =
             !self.waits.deferred.is_empty() && grants.is_none() && !self.quiet.is_open_ended();
         Wakeup {
             at_once: waits.at_once
                 || may_resume
-                || self.announcements.has_stored()
-                || self.watches.has_gone()
+                || self.announcements.has_persisted()
+                || self.watches.has_pending_cleanup()
                 || !self.undelivered.is_empty()
-                || !self.retired.is_empty(),
+                || !self.demoted_waits.is_empty(),
             ..wakeup
         }
     }
 
     /// Whether more timer work is due now. Rechecks of expired leases do not count: the server expires keys by a cached
     /// clock, which may lag behind `now`, so an immediate recheck could find the lock still held.
-    pub fn is_behind(&self, now: Now) -> bool {
+    pub fn has_due_work(&self, now: Now) -> bool {
         let wakeup = self.next_wakeup();
         wakeup.at_once || wakeup.monotonic.is_some_and(|at| at <= now.monotonic)
     }
@@ -47,7 +47,7 @@ impl<C: Client> Engine<C> {
     }
 
     /// Ends one batch of the waits that have timed out, and replies to their blocked clients.
-    pub fn time_out(&mut self, now: Now) {
+    pub fn time_out_waiters(&mut self, now: Now) {
         let mut steps = SLICE;
         while steps > 0
             && let Some(timed_out) = self.waits.take_timed_out(now.monotonic.as_millis())
@@ -56,9 +56,9 @@ impl<C: Client> Engine<C> {
             match timed_out {
                 TimedOut::Poll(client) => client.reply(WaitResult::Queued),
                 TimedOut::Waiter(waiter) => {
-                    steps = steps.saturating_sub(waiter.places - 1);
+                    steps = steps.saturating_sub(waiter.lock_count - 1);
                     self.stats.timeouts += 1;
-                    self.monitor.wait_ended(&waiter, None, now);
+                    self.monitor.record_wait_end(&waiter, None, now);
                     if let Some(client) = waiter.wait_state.into_client() {
                         client.reply(WaitResult::NotGranted);
                     }
@@ -71,7 +71,7 @@ impl<C: Client> Engine<C> {
     /// locks. Grants stay paused while a [`Doubt`] is set.
     pub fn end_quiet(&mut self) {
         if self.quiet.end() {
-            self.waits.mark_all();
+            self.waits.schedule_recheck_of_all();
         }
     }
 
@@ -79,22 +79,23 @@ impl<C: Client> Engine<C> {
     /// set, so clearing it schedules a recheck of all queues.
     pub fn set_doubt(&mut self, doubt: Option<Doubt>) {
         if mem::replace(&mut self.quiet.doubt, doubt).is_some() && doubt.is_none() {
-            self.waits.mark_all();
+            self.waits.schedule_recheck_of_all();
         }
     }
 
     /// Runs one batch of each kind of timer work, including hand-overs and watchdog renewals. Timeouts are left to
-    /// [`time_out`](Self::time_out). Returns false if hand-overs must wait because the server refuses writes, in which
-    /// case the caller should retry soon.
+    /// [`time_out_waiters`](Self::time_out_waiters). Returns false if hand-overs must wait because the server refuses
+    /// writes, in which case the caller should retry soon.
     pub fn run_timers(&mut self, keys: &mut impl Keyspace, now: Now) -> bool {
-        self.has_redirected = false;
-        if self.quiet.until().is_some() && self.quiet.left(now) == 0 {
+        self.has_redirected_waiters = false;
+        if self.quiet.until().is_some() && self.quiet.left_ms(now) == 0 {
             self.end_quiet();
         }
-        self.announcements.send_stored(keys, SLICE, now.monotonic);
-        self.drop_retired(keys);
+        self.announcements
+            .publish_persisted(keys, SLICE, now.monotonic);
+        self.drop_demoted_waiters(keys);
         self.check_orphans(keys, now);
-        let accepts_writes = self.offer_due(keys, now);
+        let accepts_writes = self.offer_due_locks(keys, now);
         self.renew_watched(keys, now);
         accepts_writes
     }
@@ -102,13 +103,13 @@ impl<C: Client> Engine<C> {
     /// Undoes undelivered grants, resumes the re-entries and retries that were queued during a quiet time, and offers
     /// one batch of due locks to their waiters. Returns false if any of this must wait because the server refuses
     /// writes.
-    fn offer_due(&mut self, keys: &mut impl Keyspace, now: Now) -> bool {
-        self.steps = SLICE;
+    fn offer_due_locks(&mut self, keys: &mut impl Keyspace, now: Now) -> bool {
+        self.steps_left = SLICE;
         if let Some(hold) = self.undelivered.last() {
             if !keys.accepts_writes(hold.lock.as_lock()) {
                 return false;
             }
-            self.return_undelivered(keys, None, now);
+            self.undo_undelivered_grants(keys, None, now);
         }
         if !self.resume_deferred(keys, now) {
             return false;
@@ -116,7 +117,7 @@ impl<C: Client> Engine<C> {
         // Take the list of due locks once, instead of looping until none is due. The server's cached clock may stand
         // still during this callback, so a key that has expired by our clock may still exist, and its lock would be due
         // again and again. The next timer run rechecks it.
-        self.steps = SLICE;
+        self.steps_left = SLICE;
         let mut due = self.waits.take_due(now.wall.as_millis(), SLICE).into_iter();
         while let Some(name) = due.next() {
             if !keys.accepts_writes(name.as_lock()) {
@@ -124,7 +125,7 @@ impl<C: Client> Engine<C> {
                 due.for_each(|name| self.waits.schedule_recheck(name));
                 return false;
             }
-            self.offer(keys, &name, now);
+            self.offer_to_waiters(keys, &name, now);
         }
         true
     }

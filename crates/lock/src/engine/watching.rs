@@ -6,13 +6,13 @@ use crate::name::{Lock, LockName};
 use crate::queue::Client;
 use crate::rules::Requester;
 use crate::time::Now;
-use crate::watchdog::{Due, Lost, Watch};
+use crate::watchdog::{DueAction, HoldLost, Watch};
 use std::iter;
 
 const WRITES_REFUSED: &str = "the server refuses writes";
 
 /// After the server has stalled, how long the watchdog waits for the replicas to confirm that they still follow this
-/// primary. That usually takes up to two ticks of the server's cron. See `next_attempt` for when this limit applies.
+/// primary. That usually takes up to two ticks of the server's cron. See `retry_delay_ms` for when this limit applies.
 const CONFIRMATION_MS: u64 = 500;
 
 /// The interval between renewal attempts while the watchdog waits for the replicas after a stall (see
@@ -24,24 +24,28 @@ impl<C: Client> Engine<C> {
     /// Renews one batch of the `WATCHDOG` leases that are due. If an owner no longer holds its lock, the watch ends,
     /// and the lock is not reacquired. Also does a batch of the clean-up that follows a disconnect or a demotion.
     pub(super) fn renew_watched(&mut self, keys: &mut impl Keyspace, now: Now) {
-        for client in iter::from_fn(|| self.watches.take_abandoned()).take(SLICE) {
+        for client in iter::from_fn(|| self.watches.take_client_to_close()).take(SLICE) {
             keys.disconnect(client, "this server is a replica now");
         }
         // Cleaning up closed connections has its own budget, so that it cannot starve renewals.
-        self.watches.forget_gone(SLICE);
-        self.steps = SLICE;
-        while self.steps > 0 {
-            self.steps -= 1;
+        self.watches.remove_stopped(SLICE);
+        self.steps_left = SLICE;
+        while self.steps_left > 0 {
+            self.steps_left -= 1;
             let monotonic = now.monotonic.as_millis();
             let Some((name, watch, due)) = self.watches.take_due(monotonic, self.max_ttl) else {
                 break;
             };
             match due {
-                Due::Renewal => self.renew_one(keys, &name, &watch, now),
-                Due::End => {
-                    keys.watch_ended(name.as_lock(), watch.owner.as_owner(), LockEvent::Unwatched);
+                DueAction::Renewal => self.renew_one(keys, &name, &watch, now),
+                DueAction::MaxHoldReached => {
+                    keys.report_watch_ended(
+                        name.as_lock(),
+                        watch.owner.as_owner(),
+                        LockEvent::Unwatched,
+                    );
                 }
-                Due::Gone => {}
+                DueAction::Stopped => {}
             }
         }
     }
@@ -56,31 +60,32 @@ impl<C: Client> Engine<C> {
         // A key that was overwritten with another type also counts as a lost lock.
         let (renewal, deadline) = match keys.state(lock, Requester::of(owner), wall) {
             Ok(state) => {
-                self.charge(state.own_permits());
-                let deadline = state.own(owner).and_then(|own| own.deadline);
-                (watch.renew(&state, wall), deadline)
+                self.charge_steps_for(state.own_permits());
+                let deadline = state.hold_of(owner).and_then(|own| own.deadline);
+                (watch.renewed_deadline(&state, wall), deadline)
             }
-            Err(_) => (Err(Lost), None),
+            Err(_) => (Err(HoldLost), None),
         };
         match renewal {
             Ok(None) => {}
             Ok(Some(_)) if !accepts_writes => {
-                let left = deadline.map_or(0, |end| end.left(wall).unsigned_abs());
-                if let Some(ms) = self.next_attempt(watch, left, now) {
+                let left = deadline.map_or(0, |end| end.left_ms(wall).unsigned_abs());
+                if let Some(ms) = self.retry_delay_ms(watch, left, now) {
                     let monotonic = now.monotonic.as_millis();
-                    self.watches.retry(lock, watch.token, ms, monotonic);
-                    self.lease_changed(keys, lock, None, deadline, now);
+                    self.watches
+                        .schedule_retry(lock, watch.token, ms, monotonic);
+                    self.on_lease_changed(keys, lock, None, deadline, now);
                     return;
                 }
                 self.disconnect_watchers(keys, lock, watch, WRITES_REFUSED);
-                self.lose(keys, lock, watch);
+                self.end_lost_watch(keys, lock, watch);
             }
             Ok(Some(deadline)) => {
                 self.stats.watchdog_renewals += 1;
                 keys.renew(lock, owner, deadline);
-                self.lease_changed(keys, lock, None, Some(deadline), now);
+                self.on_lease_changed(keys, lock, None, Some(deadline), now);
             }
-            Err(Lost) => {
+            Err(HoldLost) => {
                 if !accepts_writes {
                     self.disconnect_watchers(keys, lock, watch, WRITES_REFUSED);
                 } else if watch.is_overdue(now.monotonic.as_millis()) {
@@ -88,7 +93,7 @@ impl<C: Client> Engine<C> {
                 } else if keys.redirection(lock).is_some() {
                     self.disconnect_watchers(keys, lock, watch, "a lock moved to another node");
                 }
-                self.lose(keys, lock, watch);
+                self.end_lost_watch(keys, lock, watch);
             }
         }
     }
@@ -100,19 +105,19 @@ impl<C: Client> Engine<C> {
     /// server has just woken from a stall with less than that left, the lock can still be saved once the replicas
     /// respond. Retries then continue until `CONFIRMATION_MS` after the stall, provided that the lease lasts at least
     /// `RETRY_MS` longer.
-    fn next_attempt(&self, watch: &Watch, left_ms: u64, now: Now) -> Option<u64> {
+    fn retry_delay_ms(&self, watch: &Watch, left_ms: u64, now: Now) -> Option<u64> {
         if left_ms > watch.ttl.millis() / 3 {
             return Some(left_ms / 3);
         }
-        let wait_ms = CONFIRMATION_MS.saturating_sub(self.quiet.awake_for(now)?);
+        let wait_ms = CONFIRMATION_MS.saturating_sub(self.quiet.ms_since_stall(now)?);
         let may_wait = self.quiet.is_unconfirmed(now) && left_ms >= wait_ms + RETRY_MS;
         (may_wait && wait_ms > 0).then_some(wait_ms.min(RETRY_MS))
     }
 
-    fn lose(&mut self, keys: &mut impl Keyspace, lock: Lock<'_>, watch: &Watch) {
-        self.stats.lost += 1;
-        keys.watch_ended(lock, watch.owner.as_owner(), LockEvent::Lost);
-        self.watches.end_hold(lock, Some(watch.token));
+    fn end_lost_watch(&mut self, keys: &mut impl Keyspace, lock: Lock<'_>, watch: &Watch) {
+        self.stats.lost_watches += 1;
+        keys.report_watch_ended(lock, watch.owner.as_owner(), LockEvent::Lost);
+        self.watches.end_watches_of_hold(lock, Some(watch.token));
     }
 
     fn disconnect_watchers(
@@ -124,7 +129,7 @@ impl<C: Client> Engine<C> {
     ) {
         for client in self.watches.watchers(lock, watch.token) {
             keys.disconnect(client, reason);
-            self.watches.client_gone(client, 0);
+            self.watches.stop_for_client(client, 0);
         }
     }
 }
@@ -135,11 +140,11 @@ mod tests {
     use crate::delivery::WaitResult;
     use crate::fence::Token;
     use crate::lease::{Deadline, Ttl};
-    use crate::memory::Memory;
+    use crate::memory::MemoryKeyspace;
     use crate::permits::Permits;
     use crate::quiet::Doubt;
     use crate::record::Owner;
-    use crate::rules::Write;
+    use crate::rules::GrantWrite;
     use crate::time::{MonotonicMillis, UnixMicros};
     use crate::watchdog::ClientId;
 
@@ -172,7 +177,7 @@ mod tests {
             wall: UnixMicros(ms * 1_000),
             monotonic: MonotonicMillis(ms).as_micros(),
         };
-        let (mut engine, mut keys) = (Engine::<Nobody>::default(), Memory::default());
+        let (mut engine, mut keys) = (Engine::<Nobody>::default(), MemoryKeyspace::default());
         let owner = Owner::new(b"o").expect("in range");
         let (ttl, deadline) = (Ttl::clamped(TTL), Deadline(TTL.cast_signed()));
         keys.grant(
@@ -180,12 +185,12 @@ mod tests {
             owner,
             None,
             Token::MIN,
-            &Write::Share(deadline, Permits::ONE),
+            &GrantWrite::Share(deadline, Permits::ONE),
         );
-        let user = engine.users.named(b"u");
+        let user = engine.users.get_or_insert(b"u");
         let watch = Watch::new(owner.into(), Token::MIN, ttl, Permits::ONE, user);
         engine.watches.limits.max_hold_ms = u64::MAX;
-        (engine.watches).watch(LOCK.into(), ClientId(1), watch, MonotonicMillis(0));
+        (engine.watches).start(LOCK.into(), ClientId(1), watch, MonotonicMillis(0));
         engine.quiet.heartbeat(true, at(0));
         runs.into_iter().find_map(|ms| {
             // Renew before the heartbeat, because on a real server the module's timer can fire before the cron.

@@ -8,10 +8,10 @@
 //! A stall hides a failover too. What the server reads afterwards may have waited in its sockets, so it needs
 //! acknowledgements of new writes, with or without a majority before the stall.
 
-use super::proof::Position;
-use super::rule::Rule;
-use super::{Timing, elapsed_ms};
-use crate::quiet::{Doubt, STALL_US, with_drift};
+use super::proof::ReplicationPosition;
+use super::rule::SafetyRule;
+use super::{FailoverTiming, elapsed_ms};
+use crate::quiet::{Doubt, STALL_US, with_drift_margin};
 use crate::time::{MonotonicMillis, Now};
 use std::mem;
 
@@ -21,29 +21,29 @@ const MARK_EVERY_MS: u64 = 1_000;
 
 /// A primary's view of its replication state.
 #[derive(Clone, Debug)]
-pub struct Replication {
+pub struct ReplicationState {
     /// The primary's replication id and current offset.
-    pub end: Position,
+    pub position: ReplicationPosition,
     /// The offset that each online replica has acknowledged. Replicas that are still in a full sync are left out.
-    pub acknowledged: Vec<u64>,
+    pub acknowledged_offsets: Vec<u64>,
     /// The setting `min-replicas-to-write`.
-    pub needed: usize,
+    pub needed_replicas: usize,
     /// Whether the server itself considers `min-replicas-to-write` met.
-    pub has_majority: bool,
+    pub has_needed_replicas: bool,
     /// Whether the server is a cluster node. If so, returning replicas are trusted, because configuration epochs keep
     /// them from returning to a primary that was replaced.
     pub is_in_cluster: bool,
 }
 
-impl Replication {
+impl ReplicationState {
     /// Whether enough replicas are online to meet `min-replicas-to-write`, counting even those that do not respond.
     pub fn has_enough_connections(&self) -> bool {
-        self.acknowledged.len() >= self.needed
+        self.acknowledged_offsets.len() >= self.needed_replicas
     }
 
     /// The highest offset that at least `count` replicas have acknowledged.
-    fn acknowledged_by(&self, count: usize) -> Option<u64> {
-        let mut offsets = self.acknowledged.clone();
+    fn offset_acknowledged_by(&self, count: usize) -> Option<u64> {
+        let mut offsets = self.acknowledged_offsets.clone();
         offsets.sort_unstable();
         offsets.into_iter().nth_back(count.checked_sub(1)?)
     }
@@ -51,8 +51,8 @@ impl Replication {
 
 /// Tracks a primary's contact with its replicas, to decide whether it may have been replaced.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Isolation {
-    state: State,
+pub struct IsolationTracker {
+    state: ContactState,
     has_had_two_replicas: bool,
     /// Whether the deployment may have servers that never connected to this primary. Set when a server with
     /// `lock.max-ttl` starts as a primary or is promoted. Cleared by `LOCK.QUIET END`, or when the old primary's
@@ -61,7 +61,7 @@ pub struct Isolation {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum State {
+enum ContactState {
     /// There is no contact with replicas to track. This is the state after a reset, until the server meets
     /// `min-replicas-to-write`. A cluster node, or one of only two servers, also returns here from `Connected` when it
     /// loses its replicas.
@@ -70,11 +70,11 @@ enum State {
         /// since loading the data is no stall.
         ran_at: Option<Now>,
     },
-    Connected(Contact),
-    Isolated(Break),
+    Connected(ReplicaContact),
+    Isolated(ContactLoss),
 }
 
-impl Default for State {
+impl Default for ContactState {
     fn default() -> Self {
         Self::Unconnected { ran_at: None }
     }
@@ -83,101 +83,105 @@ impl Default for State {
 /// A moment at which the primary met `min-replicas-to-write`, and the replication position that enough replicas had
 /// acknowledged by then.
 #[derive(Clone, Copy, Debug)]
-struct Contact {
+struct ReplicaContact {
     at: Now,
-    acknowledged: Position,
+    acknowledged: ReplicationPosition,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Break {
+struct ContactLoss {
     /// What returning replicas are compared with. `None` if all are trusted: in a cluster, or if this primary has had
     /// no majority yet, and so still has its quiet time ahead.
-    last_contact: Option<Contact>,
+    last_contact: Option<ReplicaContact>,
     quiet_ms: u64,
     /// Whether the server has stalled during this break, or the break began with a stall.
     has_stalled: bool,
     /// The number of sync requests from replicas that may have followed another primary. A replica that reconnects can
     /// be counted more than once.
-    strangers: usize,
-    /// Whether a trusted replica has asked to sync since the last call of `review`. A replica is trusted unless it is
-    /// suspected of having followed another primary.
-    has_just_returned: bool,
+    untrusted_sync_requests: usize,
+    /// Whether a trusted replica has asked to sync since the last call of `remaining_doubt`. A replica is trusted
+    /// unless it is suspected of having followed another primary.
+    has_new_trusted_sync: bool,
     /// The last two samples of the primary's replication offset, the older one first. An acknowledgement counts as
     /// recent only if its offset is above the older sample.
-    marks: [u64; 2],
-    marked_at: Now,
+    offset_samples: [u64; 2],
+    sampled_at: Now,
     /// When all leases that another primary could have granted will have expired. That is `quiet_ms` after enough
     /// replicas returned to this primary.
-    safe_at: Option<MonotonicMillis>,
+    rival_leases_end_at: Option<MonotonicMillis>,
 }
 
-impl Isolation {
+impl IsolationTracker {
     /// Updates the state from `seen`. Returns a [`Doubt`] if this primary may have been replaced, and so must not grant
     /// locks.
     ///
     /// Call it several times a second, and whenever a replica connects or disconnects. While it returns `Some`, the
-    /// caller must keep writing to the replicas and report [their sync requests](Self::asked_to_sync).
-    pub fn review(
+    /// caller must keep writing to the replicas and report [their sync requests](Self::on_sync_request).
+    pub fn update_doubt(
         &mut self,
-        seen: &Replication,
-        timing: impl FnOnce() -> Timing,
+        seen: &ReplicationState,
+        timing: impl FnOnce() -> FailoverTiming,
         now: Now,
     ) -> Option<Doubt> {
-        self.saw_replicas(seen.acknowledged.len());
+        self.record_replica_count(seen.acknowledged_offsets.len());
         let (contact, ran_at) = match self.state {
-            State::Unconnected { ran_at } => (None, ran_at),
-            State::Connected(contact) => (Some(contact), Some(contact.at)),
-            State::Isolated(_) => (None, None),
+            ContactState::Unconnected { ran_at } => (None, ran_at),
+            ContactState::Connected(contact) => (Some(contact), Some(contact.at)),
+            ContactState::Isolated(_) => (None, None),
         };
-        let has_stalled = ran_at.is_some_and(|at| is_stall(at, now)) && Rule::Stall.applies();
+        let has_stalled =
+            ran_at.is_some_and(|at| is_stall(at, now)) && SafetyRule::Stall.is_enforced();
         let has_lost_majority = contact.is_some()
-            && !seen.has_majority
+            && !seen.has_needed_replicas
             && !seen.is_in_cluster
-            && Rule::LostMajority.applies();
-        if (has_stalled || has_lost_majority) && !self.is_one_of_two(seen) {
-            self.state = State::Isolated(Break::new(contact, has_stalled, seen, timing(), now));
+            && SafetyRule::LostMajority.is_enforced();
+        if (has_stalled || has_lost_majority) && !self.is_one_of_two_servers(seen) {
+            self.state =
+                ContactState::Isolated(ContactLoss::new(contact, has_stalled, seen, timing(), now));
         }
-        if let State::Isolated(gap) = &mut self.state
-            && let Some(doubt) = gap.review(seen, now)
+        if let ContactState::Isolated(gap) = &mut self.state
+            && let Some(doubt) = gap.remaining_doubt(seen, now)
         {
             return Some(doubt);
         }
-        self.state = if seen.has_majority {
-            let acknowledged = Position {
-                id: seen.end.id,
-                offset: seen.acknowledged_by(seen.needed).unwrap_or(0),
+        self.state = if seen.has_needed_replicas {
+            let acknowledged = ReplicationPosition {
+                id: seen.position.id,
+                offset: seen
+                    .offset_acknowledged_by(seen.needed_replicas)
+                    .unwrap_or(0),
             };
-            State::Connected(Contact {
+            ContactState::Connected(ReplicaContact {
                 at: now,
                 acknowledged,
             })
         } else {
-            State::Unconnected { ran_at: Some(now) }
+            ContactState::Unconnected { ran_at: Some(now) }
         };
         None
     }
 
-    pub(super) fn saw_replicas(&mut self, count: usize) {
+    pub(super) fn record_replica_count(&mut self, count: usize) {
         self.has_had_two_replicas |= count > 1;
     }
 
     /// With only two servers, this primary cannot be replaced unnoticed: the promoted replica would have no replica of
     /// its own, so `min-replicas-to-write` would keep it from writing.
-    fn is_one_of_two(&self, seen: &Replication) -> bool {
-        seen.needed == 1
-            && !(self.has_had_two_replicas && Rule::ThirdServer.applies())
-            && !(self.may_have_unseen_servers && Rule::UnseenServer.applies())
+    fn is_one_of_two_servers(&self, seen: &ReplicationState) -> bool {
+        seen.needed_replicas == 1
+            && !(self.has_had_two_replicas && SafetyRule::ThirdServer.is_enforced())
+            && !(self.may_have_unseen_servers && SafetyRule::UnseenServer.is_enforced())
     }
 
     /// Records a replica's request to sync from position `from`, which is `None` if the request names none.
-    pub fn asked_to_sync(&mut self, from: Option<Position>, now: Now) {
-        let State::Isolated(gap) = &mut self.state else {
+    pub fn on_sync_request(&mut self, from: Option<ReplicationPosition>, now: Now) {
+        let ContactState::Isolated(gap) = &mut self.state else {
             return;
         };
-        if gap.has_followed_nobody_else(from, now) {
-            gap.has_just_returned = true;
+        if gap.is_trusted_position(from, now) {
+            gap.has_new_trusted_sync = true;
         } else {
-            gap.strangers = gap.strangers.saturating_add(1);
+            gap.untrusted_sync_requests = gap.untrusted_sync_requests.saturating_add(1);
         }
     }
 
@@ -188,48 +192,48 @@ impl Isolation {
     }
 
     /// Detects stalls from `now` on. Replicas can ask a promoted server to sync before its first review.
-    pub(super) fn promoted(&mut self, now: Now) {
-        self.state = State::Unconnected { ran_at: Some(now) };
+    pub(super) fn on_promotion(&mut self, now: Now) {
+        self.state = ContactState::Unconnected { ran_at: Some(now) };
     }
 
     /// Assumes from now on that the deployment has no servers unknown to this primary. Call it when an operator runs
     /// `LOCK.QUIET END`, or when the old primary's failover [`Proof`](super::Proof) is accepted.
-    pub fn vouched_for(&mut self) {
+    pub fn assume_no_unseen_servers(&mut self) {
         self.may_have_unseen_servers = false;
     }
 
     /// Drops any suspicion that this primary was replaced. Call it when the server stops being a primary that needs
     /// replicas, or when an operator tells it to resume granting.
     pub fn reset(&mut self) {
-        self.state = State::default();
+        self.state = ContactState::default();
     }
 
     pub(super) fn is_in_doubt(&self) -> bool {
-        matches!(self.state, State::Isolated(_))
+        matches!(self.state, ContactState::Isolated(_))
     }
 
-    pub(super) fn has_strangers(&self) -> bool {
-        matches!(self.state, State::Isolated(gap) if gap.strangers > 0)
+    pub(super) fn has_untrusted_sync_requests(&self) -> bool {
+        matches!(self.state, ContactState::Isolated(gap) if gap.untrusted_sync_requests > 0)
     }
 }
 
-impl Break {
+impl ContactLoss {
     fn new(
-        last_contact: Option<Contact>,
+        last_contact: Option<ReplicaContact>,
         has_stalled: bool,
-        seen: &Replication,
-        timing: Timing,
+        seen: &ReplicationState,
+        timing: FailoverTiming,
         now: Now,
     ) -> Self {
         Self {
             last_contact: last_contact.filter(|_| !seen.is_in_cluster),
-            quiet_ms: with_drift(timing.quiet_ms),
+            quiet_ms: with_drift_margin(timing.quiet_ms),
             has_stalled,
-            strangers: 0,
-            has_just_returned: false,
-            marks: [seen.end.offset; 2],
-            marked_at: now,
-            safe_at: None,
+            untrusted_sync_requests: 0,
+            has_new_trusted_sync: false,
+            offset_samples: [seen.position.offset; 2],
+            sampled_at: now,
+            rival_leases_end_at: None,
         }
     }
 
@@ -245,48 +249,57 @@ impl Break {
     ///
     /// A replica that returns in time from such a snapshot can still hide that another primary has renewed leases.
     /// This is a known limit, listed in `docs/reference/guarantees.md`.
-    fn has_followed_nobody_else(&self, from: Option<Position>, now: Now) -> bool {
-        let Some(Contact { at, acknowledged }) = self.last_contact else {
+    fn is_trusted_position(&self, from: Option<ReplicationPosition>, now: Now) -> bool {
+        let Some(ReplicaContact { at, acknowledged }) = self.last_contact else {
             return true;
         };
         let Some(from) = from else {
             return false;
         };
-        (from.id == acknowledged.id || !Rule::OwnHistory.applies())
-            && (from.offset >= acknowledged.offset || !Rule::NoOldSnapshot.applies())
-            && (elapsed_ms(at, now) < self.quiet_ms || !Rule::ShortBreak.applies())
+        (from.id == acknowledged.id || !SafetyRule::OwnHistory.is_enforced())
+            && (from.offset >= acknowledged.offset || !SafetyRule::NoOldSnapshot.is_enforced())
+            && (elapsed_ms(at, now) < self.quiet_ms || !SafetyRule::ShortBreak.is_enforced())
     }
 
     /// Checks whether enough trusted replicas have returned. Returns the reason why grants must stay paused, or `None`
     /// once the primary may grant again.
-    fn review(&mut self, seen: &Replication, now: Now) -> Option<Doubt> {
-        let has_stalled = is_stall(self.marked_at, now);
+    fn remaining_doubt(&mut self, seen: &ReplicationState, now: Now) -> Option<Doubt> {
+        let has_stalled = is_stall(self.sampled_at, now);
         self.has_stalled |= has_stalled;
-        if has_stalled || elapsed_ms(self.marked_at, now) >= MARK_EVERY_MS {
-            let [_, newer] = self.marks;
-            let older = if has_stalled { seen.end.offset } else { newer };
-            (self.marks, self.marked_at) = ([older, seen.end.offset], now);
+        if has_stalled || elapsed_ms(self.sampled_at, now) >= MARK_EVERY_MS {
+            let [_, newer] = self.offset_samples;
+            let older = if has_stalled {
+                seen.position.offset
+            } else {
+                newer
+            };
+            (self.offset_samples, self.sampled_at) = ([older, seen.position.offset], now);
         }
-        if (has_stalled || !seen.has_majority) && Rule::WholeQuietTime.applies() {
-            self.safe_at = None;
+        if (has_stalled || !seen.has_needed_replicas) && SafetyRule::WholeQuietTime.is_enforced() {
+            self.rival_leases_end_at = None;
         }
         // If only one replica is needed, and none of the returning replicas can have followed another primary, a sync
         // request counts as an acknowledgement. That lets grants resume sooner. After a stall it does not count,
         // because the replica may have sent it before it left.
-        let is_back = mem::take(&mut self.has_just_returned)
-            && seen.needed == 1
-            && self.strangers == 0
-            && !(self.has_stalled && Rule::FreshRequest.applies());
-        let are_enough = self.are_following(seen.needed.saturating_add(self.strangers), seen);
-        if seen.has_majority && (is_back || are_enough) {
+        let is_back = mem::take(&mut self.has_new_trusted_sync)
+            && seen.needed_replicas == 1
+            && self.untrusted_sync_requests == 0
+            && !(self.has_stalled && SafetyRule::FreshRequest.is_enforced());
+        let are_enough = self.have_recent_acknowledgements(
+            seen.needed_replicas
+                .saturating_add(self.untrusted_sync_requests),
+            seen,
+        );
+        if seen.has_needed_replicas && (is_back || are_enough) {
             return None;
         }
         let now = now.monotonic.as_millis().0;
-        if seen.has_majority && self.are_following(seen.needed, seen) {
+        if seen.has_needed_replicas && self.have_recent_acknowledgements(seen.needed_replicas, seen)
+        {
             let end = MonotonicMillis(now.saturating_add(self.quiet_ms));
-            self.safe_at.get_or_insert(end);
+            self.rival_leases_end_at.get_or_insert(end);
         }
-        match self.safe_at {
+        match self.rival_leases_end_at {
             None => Some(Doubt::Unconfirmed),
             Some(end) if end.0 > now => Some(Doubt::Replaced { until: end }),
             Some(_) => None,
@@ -295,10 +308,10 @@ impl Break {
 
     /// Whether at least `count` replicas have acknowledged recent writes. The server's own count is not enough, since
     /// it also accepts old acknowledgements that the network delayed.
-    fn are_following(&self, count: usize, seen: &Replication) -> bool {
-        let [older, _] = self.marks;
-        seen.acknowledged_by(count)
-            .is_some_and(|offset| offset > older || !Rule::FreshAcknowledgement.applies())
+    fn have_recent_acknowledgements(&self, count: usize, seen: &ReplicationState) -> bool {
+        let [older, _] = self.offset_samples;
+        seen.offset_acknowledged_by(count)
+            .is_some_and(|offset| offset > older || !SafetyRule::FreshAcknowledgement.is_enforced())
     }
 }
 

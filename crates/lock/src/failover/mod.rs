@@ -1,6 +1,6 @@
 //! Decides whether a primary knows every lock that is held, and so may grant locks.
 //!
-//! A primary that lost contact with its replicas may have been replaced; [`Isolation`] detects that.
+//! A primary that lost contact with its replicas may have been replaced; [`IsolationTracker`] detects that.
 //!
 //! A newly promoted primary pauses grants (the quiet time), in case it is missing locks. After a planned failover, a
 //! [`Proof`] from the old primary ends that pause early. The reasoning is that a primary outside a quiet time knows
@@ -16,14 +16,14 @@ mod rule;
 #[cfg(test)]
 mod tests;
 
-pub use isolation::{Isolation, Replication};
-pub use proof::{Position, Proof, ReplicationId};
-pub use rejection::Rejection;
+pub use isolation::{IsolationTracker, ReplicationState};
+pub use proof::{Proof, ReplicationId, ReplicationPosition};
+pub use rejection::ProofRejection;
 
-use crate::fence::{Fence, Token};
-use crate::quiet::Quiet;
+use crate::fence::{Token, TokenGenerator};
+use crate::quiet::QuietTime;
 use crate::time::Now;
-use rule::Rule;
+use rule::SafetyRule;
 
 /// The old primary's [`Proof`] is rejected if its timestamp differs from the new primary's clock by more than this. The
 /// difference includes both the proof's age and the offset between the clocks. A lease from the old primary can expire
@@ -33,23 +33,23 @@ const MAX_CLOCK_OFFSET_MS: u64 = 500;
 /// What a server remembers of its last promotion or demotion, in order to issue or verify a [`Proof`]. It is never
 /// persisted, because a server could later load an outdated file.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Failover {
-    pub isolation: Isolation,
+pub struct FailoverState {
+    pub isolation: IsolationTracker,
     /// Whether this server has been in sync with a primary since it started.
     has_synced: bool,
-    /// When `saw_majority` last recorded that this primary had enough replicas. Cleared at demotion.
-    majority_at: Option<Now>,
-    demotion: Option<Result<Demotion, Rejection>>,
+    /// When `record_enough_replicas` last recorded that this primary had enough replicas. Cleared at demotion.
+    had_replicas_at: Option<Now>,
+    demotion: Option<Result<Demotion, ProofRejection>>,
     promotion: Option<Promotion>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Demotion {
-    end: Position,
+    final_position: ReplicationPosition,
     highest_token: u64,
-    majority_at: Now,
+    had_replicas_at: Now,
     /// The first primary that this server replicated from after its demotion: that primary's replication id, and the
-    /// time at which `Failover::follows` recorded the id.
+    /// time at which `FailoverState::record_followed_primary` recorded the id.
     successor: Option<(ReplicationId, Now)>,
 }
 
@@ -57,21 +57,22 @@ struct Demotion {
 struct Promotion {
     at: Now,
     max_gap_ms: u64,
-    /// The time from the promotion until `Failover::saw_majority` first recorded enough replicas. `None` until then.
-    gap_ms: Option<u64>,
+    /// The time from the promotion until `FailoverState::record_enough_replicas` first recorded enough replicas. `None`
+    /// until then.
+    ms_without_replicas: Option<u64>,
 }
 
 /// A primary at the moment of its demotion.
 #[derive(Clone, Copy, Debug)]
 pub struct OldPrimary {
-    pub end: Position,
+    pub final_position: ReplicationPosition,
     pub highest_token: u64,
     /// Whether the server had paused grants because it might be missing locks (the quiet time). A pause that is only
     /// due to [losing its replicas](crate::quiet::Doubt) does not count, since that is normal in a planned failover.
-    pub is_quiet: bool,
+    pub is_in_quiet_time: bool,
     pub has_max_ttl: bool,
-    /// Whether the server was demoted inside `MULTI`. If so, the offset in `end` may not include the writes of that
-    /// transaction.
+    /// Whether the server was demoted inside `MULTI`. If so, the offset in `final_position` may not include the writes
+    /// of that transaction.
     pub is_in_transaction: bool,
 }
 
@@ -80,144 +81,159 @@ pub struct OldPrimary {
 pub struct NewPrimary {
     pub id: ReplicationId,
     /// The position that this server had reached in the old primary's replication stream when it was promoted.
-    pub inherited: Position,
+    pub inherited_position: ReplicationPosition,
 }
 
 /// The settings that determine how soon another server could grant locks if it were promoted. They are assumed to be
 /// the same on all servers.
 #[derive(Clone, Copy, Debug)]
-pub struct Timing {
+pub struct FailoverTiming {
     pub quiet_ms: u64,
     /// How long a replica that has stopped responding can still count towards `min-replicas-to-write`.
-    pub lag_ms: u64,
+    pub max_replica_lag_ms: u64,
     pub needed_replicas: u64,
 }
 
-impl Timing {
+impl FailoverTiming {
     /// How long a failover may take before a third server could have been promoted and granted locks. The gap is
     /// measured from when the old primary last met `min-replicas-to-write` until the new primary first does.
     ///
     /// The limit is normally `quiet_ms`, because any promoted server pauses grants for that long.
     ///
     /// If a primary needs more than one replica, there are enough servers for a third primary to run unnoticed. A
-    /// primary keeps counting a departed replica for `lag_ms`, so the third one could start its pause `lag_ms` before
-    /// the gap, and still grant `lag_ms` after it. The limit is then lower by twice `lag_ms`.
+    /// primary keeps counting a departed replica for `max_replica_lag_ms`, so the third one could start its pause
+    /// `max_replica_lag_ms` before the gap, and still grant `max_replica_lag_ms` after it. The limit is then lower by
+    /// twice `max_replica_lag_ms`.
     fn max_gap_ms(self) -> u64 {
-        if self.needed_replicas > 1 && Rule::LagMargin.applies() {
-            self.quiet_ms.saturating_sub(self.lag_ms.saturating_mul(2))
+        if self.needed_replicas > 1 && SafetyRule::LagMargin.is_enforced() {
+            self.quiet_ms
+                .saturating_sub(self.max_replica_lag_ms.saturating_mul(2))
         } else {
             self.quiet_ms
         }
     }
 }
 
-impl Failover {
+impl FailoverState {
     /// Records that this primary has enough replicas to write. Call it several times a second while that is true. Does
     /// nothing if the replica count may be stale, as after a stall.
-    pub fn saw_majority(&mut self, quiet: Quiet, now: Now) {
+    pub fn record_enough_replicas(&mut self, quiet: QuietTime, now: Now) {
         let may_be_stale = quiet.is_recovering_from_stall(now) || self.isolation.is_in_doubt();
-        if may_be_stale && Rule::FreshMajority.applies() {
+        if may_be_stale && SafetyRule::FreshMajority.is_enforced() {
             return;
         }
-        self.majority_at = Some(now);
+        self.had_replicas_at = Some(now);
         if let Some(promotion) = &mut self.promotion {
             let gap_ms = elapsed_ms(promotion.at, now);
-            promotion.gap_ms.get_or_insert(gap_ms);
+            promotion.ms_without_replicas.get_or_insert(gap_ms);
         }
     }
 
     /// Records that this replica is in sync with its primary.
-    pub fn synced(&mut self) {
+    pub fn on_synced(&mut self) {
         self.has_synced = true;
     }
 
-    /// Records a promotion to primary. Call it after [`Isolation::begin_as_primary`].
-    pub fn promoted(&mut self, timing: Timing, now: Now) {
-        self.isolation.promoted(now);
+    /// Records a promotion to primary. Call it after [`IsolationTracker::begin_as_primary`].
+    pub fn on_promotion(&mut self, timing: FailoverTiming, now: Now) {
+        self.isolation.on_promotion(now);
         self.demotion = None;
         self.promotion = Some(Promotion {
             at: now,
             max_gap_ms: timing.max_gap_ms(),
-            gap_ms: None,
+            ms_without_replicas: None,
         });
     }
 
     /// Records that this server was pointed at a new primary. If this server was already a replica, it discards the
     /// state for its [`Proof`].
-    pub fn demoted(&mut self, mut old: OldPrimary) {
-        old.is_quiet |= self.isolation.has_strangers() && Rule::NoStrangers.applies();
+    pub fn on_demotion(&mut self, mut old: OldPrimary) {
+        old.is_in_quiet_time |=
+            self.isolation.has_untrusted_sync_requests() && SafetyRule::NoStrangers.is_enforced();
         self.isolation.reset();
         self.promotion = None;
-        if let Some(majority_at) = self.majority_at.take() {
+        if let Some(majority_at) = self.had_replicas_at.take() {
             self.demotion = Some(Demotion::of(old, majority_at));
-        } else if Rule::OnePrimary.applies() {
+        } else if SafetyRule::OnePrimary.is_enforced() {
             self.demotion = None;
         }
     }
 
     /// Reports the replication id that this replica now follows. The first new id after a demotion is recorded as this
     /// server's successor.
-    pub fn follows(&mut self, id: ReplicationId, now: Now) {
+    pub fn record_followed_primary(&mut self, id: ReplicationId, now: Now) {
         if let Some(Ok(demotion)) = &mut self.demotion
-            && id != demotion.end.id
-            && (demotion.successor.is_none() || !Rule::OneSuccessor.applies())
+            && id != demotion.final_position.id
+            && (demotion.successor.is_none() || !SafetyRule::OneSuccessor.is_enforced())
         {
             demotion.successor = Some((id, now));
         }
     }
 
     /// Builds the [`Proof`] with which this demoted primary's successor can verify that it has every lock.
-    pub fn proof(&self, now: Now) -> Result<Proof, Rejection> {
-        let demotion = self.demotion.ok_or(Rejection::NotDemoted)??;
-        let (successor, since) = demotion.successor.ok_or(Rejection::NotFollowing)?;
+    pub fn issue_proof(&self, now: Now) -> Result<Proof, ProofRejection> {
+        let demotion = self.demotion.ok_or(ProofRejection::NotDemoted)??;
+        let (successor, since) = demotion.successor.ok_or(ProofRejection::NotFollowing)?;
         Ok(Proof {
-            end: demotion.end,
+            final_position: demotion.final_position,
             successor,
-            gap_ms: elapsed_ms(demotion.majority_at, since),
+            gap_ms: elapsed_ms(demotion.had_replicas_at, since),
             highest_token: demotion.highest_token,
-            time: now.wall,
+            issued_at: now.wall,
         })
     }
 
     /// Verifies the old primary's `proof` that this server has every lock. On success, the caller may resume granting
     /// at once, and `fence` has been raised so that later tokens exceed the old primary's.
-    pub fn accept(
+    pub fn verify_proof(
         &mut self,
         proof: &Proof,
         new: NewPrimary,
-        fence: &mut Fence,
+        fence: &mut TokenGenerator,
         now: Now,
-    ) -> Result<(), Rejection> {
-        let promotion = self.promotion.ok_or(Rejection::NotPromoted)?;
-        Rule::Synced.require(self.has_synced, Rejection::NotPromoted)?;
-        Rule::Addressee.require(proof.successor == new.id, Rejection::OtherFailover)?;
-        Rule::SameHistory.require(proof.end.id == new.inherited.id, Rejection::OtherHistory)?;
-        let missing = proof.end.offset.saturating_sub(new.inherited.offset);
-        Rule::WholeHistory.require(missing == 0, Rejection::MissingWrites(missing))?;
+    ) -> Result<(), ProofRejection> {
+        let promotion = self.promotion.ok_or(ProofRejection::NotPromoted)?;
+        SafetyRule::Synced.require(self.has_synced, ProofRejection::NotPromoted)?;
+        SafetyRule::Addressee.require(proof.successor == new.id, ProofRejection::OtherFailover)?;
+        SafetyRule::SameHistory.require(
+            proof.final_position.id == new.inherited_position.id,
+            ProofRejection::OtherHistory,
+        )?;
+        let missing = proof
+            .final_position
+            .offset
+            .saturating_sub(new.inherited_position.offset);
+        SafetyRule::WholeHistory.require(missing == 0, ProofRejection::MissingWrites(missing))?;
 
-        Rule::Majority.require(promotion.gap_ms.is_some(), Rejection::NoMajority)?;
+        SafetyRule::Majority.require(
+            promotion.ms_without_replicas.is_some(),
+            ProofRejection::NoMajority,
+        )?;
         // Bound the gap during which neither primary had enough replicas. The old primary measured from the start of
         // the gap until it followed this server. This server measured from its promotion until the end of the gap. The
         // two intervals overlap, so their sum is an upper bound that needs no comparison of clocks.
-        let gap_ms = proof.gap_ms.saturating_add(promotion.gap_ms.unwrap_or(0));
+        let gap_ms = proof
+            .gap_ms
+            .saturating_add(promotion.ms_without_replicas.unwrap_or(0));
         let max_ms = promotion.max_gap_ms;
-        Rule::ShortGap.require(gap_ms < max_ms, Rejection::TooSlow { gap_ms, max_ms })?;
+        SafetyRule::ShortGap
+            .require(gap_ms < max_ms, ProofRejection::TooSlow { gap_ms, max_ms })?;
 
-        let offset_ms = now.wall.0.abs_diff(proof.time.0).div_ceil(1_000);
-        Rule::Clocks.require(
+        let offset_ms = now.wall.0.abs_diff(proof.issued_at.0).div_ceil(1_000);
+        SafetyRule::Clocks.require(
             offset_ms <= MAX_CLOCK_OFFSET_MS,
-            Rejection::Clocks(offset_ms),
+            ProofRejection::Clocks(offset_ms),
         )?;
         if let Some(token) = Token::new(proof.highest_token)
-            && Rule::Tokens.applies()
+            && SafetyRule::Tokens.is_enforced()
         {
             fence.observe(token, now.wall);
         }
-        Rule::Tokens.require(
+        SafetyRule::Tokens.require(
             fence.highest() >= proof.highest_token,
-            Rejection::TokenAhead,
+            ProofRejection::TokenAhead,
         )?;
-        self.isolation.vouched_for();
+        self.isolation.assume_no_unseen_servers();
         Ok(())
     }
 }
@@ -225,25 +241,25 @@ impl Failover {
 /// Whether a primary that restarts with a complete AOF can assume that it knows every lock. This is false for a primary
 /// that has `min-replicas-to-write` set and is not in a cluster, because one of its replicas may have been promoted
 /// while it was down.
-pub fn trusts_own_file(needed_replicas: u64, is_in_cluster: bool) -> bool {
-    needed_replicas == 0 || is_in_cluster || !Rule::RestartedPrimary.applies()
+pub fn trusts_own_aof(needed_replicas: u64, is_in_cluster: bool) -> bool {
+    needed_replicas == 0 || is_in_cluster || !SafetyRule::RestartedPrimary.is_enforced()
 }
 
 /// Whether a primary that meets `min-replicas-to-write` may start the countdown of its quiet time. After a stall its
 /// replicas have to confirm it first, since they may be giving another primary the majority to grant locks.
-pub fn may_count_down(quiet: Quiet, now: Now) -> bool {
-    quiet.is_suspended() && !(quiet.is_unconfirmed(now) && Rule::FreshCountdown.applies())
+pub fn may_start_quiet_countdown(quiet: QuietTime, now: Now) -> bool {
+    quiet.is_suspended() && !(quiet.is_unconfirmed(now) && SafetyRule::FreshCountdown.is_enforced())
 }
 
 impl Demotion {
-    fn of(old: OldPrimary, majority_at: Now) -> Result<Self, Rejection> {
-        Rule::MaxTtl.require(old.has_max_ttl, Rejection::NotDemoted)?;
-        Rule::NotQuiet.require(!old.is_quiet, Rejection::WasQuiet)?;
-        Rule::NoTransaction.require(!old.is_in_transaction, Rejection::InTransaction)?;
+    fn of(old: OldPrimary, majority_at: Now) -> Result<Self, ProofRejection> {
+        SafetyRule::MaxTtl.require(old.has_max_ttl, ProofRejection::NotDemoted)?;
+        SafetyRule::NotQuiet.require(!old.is_in_quiet_time, ProofRejection::WasQuiet)?;
+        SafetyRule::NoTransaction.require(!old.is_in_transaction, ProofRejection::InTransaction)?;
         Ok(Self {
-            end: old.end,
+            final_position: old.final_position,
             highest_token: old.highest_token,
-            majority_at,
+            had_replicas_at: majority_at,
             successor: None,
         })
     }

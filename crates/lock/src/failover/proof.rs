@@ -25,7 +25,7 @@ impl ReplicationId {
 
 /// A position in a replication stream, up to and including the byte at `offset`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Position {
+pub struct ReplicationPosition {
     pub id: ReplicationId,
     pub offset: u64,
 }
@@ -34,14 +34,14 @@ pub struct Position {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Proof {
     /// The old primary's replication position at its demotion.
-    pub(super) end: Position,
+    pub(super) final_position: ReplicationPosition,
     pub(super) successor: ReplicationId,
     /// The time from when the old primary last met `min-replicas-to-write` until it noticed that it was replicating
     /// from its successor.
     pub(super) gap_ms: u64,
     pub(super) highest_token: u64,
     /// The old primary's wall time when it issued the proof.
-    pub(super) time: UnixMicros,
+    pub(super) issued_at: UnixMicros,
 }
 
 impl Proof {
@@ -51,14 +51,14 @@ impl Proof {
             return None;
         };
         Some(Self {
-            end: Position {
+            final_position: ReplicationPosition {
                 id: ReplicationId::parse(id)?,
                 offset: offset.parse().ok()?,
             },
             successor: ReplicationId::parse(successor)?,
             gap_ms: gap_ms.parse().ok()?,
             highest_token: highest_token.parse().ok()?,
-            time: UnixMicros(time.parse().ok()?),
+            issued_at: UnixMicros(time.parse().ok()?),
         })
     }
 }
@@ -68,12 +68,12 @@ impl fmt::Display for Proof {
         write!(
             f,
             "{FORMAT}:{}:{}:{}:{}:{}:{}",
-            self.end.id.0.escape_ascii(),
-            self.end.offset,
+            self.final_position.id.0.escape_ascii(),
+            self.final_position.offset,
             self.successor.0.escape_ascii(),
             self.gap_ms,
             self.highest_token,
-            self.time.0
+            self.issued_at.0
         )
     }
 }
@@ -87,13 +87,13 @@ mod tests {
         let text = format!("p1:{}:1:{}:2:3:4", "a".repeat(40), "b".repeat(40));
         let proof = Proof::parse(text.as_bytes()).expect("a proof");
         let numbers = [
-            proof.end.offset,
+            proof.final_position.offset,
             proof.gap_ms,
             proof.highest_token,
-            proof.time.0,
+            proof.issued_at.0,
         ];
         assert_eq!(numbers, [1, 2, 3, 4]);
-        assert_eq!(proof.end.id, ReplicationId([b'a'; 40]));
+        assert_eq!(proof.final_position.id, ReplicationId([b'a'; 40]));
         assert_eq!(proof.to_string(), text);
         for (right, wrong) in [
             ("p1", "p2"),

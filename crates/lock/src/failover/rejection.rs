@@ -3,7 +3,7 @@
 /// Why a failover [`Proof`](super::Proof) is unavailable or invalid. The error reply is the [code](Self::code) followed
 /// by the `Display` text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Rejection {
+pub enum ProofRejection {
     #[error(
         "no proof here: ask the old primary right after the failover; it needs lock.max-ttl and replicas"
     )]
@@ -36,7 +36,7 @@ pub enum Rejection {
     TokenAhead,
 }
 
-impl Rejection {
+impl ProofRejection {
     /// The code of the error reply: `TRYAGAIN` if the caller should retry, and `NOPROOF` otherwise.
     pub fn code(self) -> &'static str {
         match self {

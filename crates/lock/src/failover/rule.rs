@@ -1,9 +1,9 @@
 //! The failover safety rules. They are named so that the model can disable each one, and show what it prevents.
 
-use super::rejection::Rejection;
+use super::rejection::ProofRejection;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Rule {
+pub(super) enum SafetyRule {
     MaxTtl,
     NotQuiet,
     NoTransaction,
@@ -36,12 +36,12 @@ pub(super) enum Rule {
 
 #[cfg(test)]
 thread_local! {
-    pub(super) static REMOVED: std::cell::Cell<Option<Rule>> = const { std::cell::Cell::new(None) };
+    pub(super) static REMOVED: std::cell::Cell<Option<SafetyRule>> = const { std::cell::Cell::new(None) };
 }
 
-impl Rule {
+impl SafetyRule {
     /// Whether this rule is enforced. Only the model tests ever disable a rule.
-    pub(super) fn applies(self) -> bool {
+    pub(super) fn is_enforced(self) -> bool {
         #[cfg(test)]
         let removed = REMOVED.get();
         #[cfg(not(test))]
@@ -49,8 +49,12 @@ impl Rule {
         removed != Some(self)
     }
 
-    pub(super) fn require(self, holds: bool, otherwise: Rejection) -> Result<(), Rejection> {
-        if holds || !self.applies() {
+    pub(super) fn require(
+        self,
+        holds: bool,
+        otherwise: ProofRejection,
+    ) -> Result<(), ProofRejection> {
+        if holds || !self.is_enforced() {
             Ok(())
         } else {
             Err(otherwise)

@@ -1,12 +1,12 @@
 //! Tests of exact limits, and of conditions whose absence another rule hides in the [model](super::model).
 
 use super::*;
-use crate::quiet::{Doubt, with_drift};
+use crate::quiet::{Doubt, with_drift_margin};
 use crate::time::{MonotonicMillis, UnixMicros};
 
-const TIMING: Timing = Timing {
+const TIMING: FailoverTiming = FailoverTiming {
     quiet_ms: 10_000,
-    lag_ms: 3_000,
+    max_replica_lag_ms: 3_000,
     needed_replicas: 1,
 };
 
@@ -17,8 +17,8 @@ fn at(ms: u64) -> Now {
     }
 }
 
-fn position(offset: u64) -> Position {
-    Position {
+fn position(offset: u64) -> ReplicationPosition {
+    ReplicationPosition {
         id: ReplicationId::NONE,
         offset,
     }
@@ -26,28 +26,28 @@ fn position(offset: u64) -> Position {
 
 /// Reviews a primary that writes one byte a millisecond. `acknowledged` is the offset of its only replica, if that is
 /// connected.
-fn review(failover: &mut Failover, ms: u64, acknowledged: Option<u64>) -> Option<Doubt> {
-    let seen = Replication {
-        end: position(ms),
-        acknowledged: Vec::from_iter(acknowledged),
-        needed: 1,
-        has_majority: acknowledged.is_some(),
+fn review(failover: &mut FailoverState, ms: u64, acknowledged: Option<u64>) -> Option<Doubt> {
+    let seen = ReplicationState {
+        position: position(ms),
+        acknowledged_offsets: Vec::from_iter(acknowledged),
+        needed_replicas: 1,
+        has_needed_replicas: acknowledged.is_some(),
         is_in_cluster: false,
     };
-    failover.isolation.review(&seen, || TIMING, at(ms))
+    failover.isolation.update_doubt(&seen, || TIMING, at(ms))
 }
 
 /// A server that was promoted at 0 ms.
-fn promoted() -> Failover {
-    let mut failover = Failover::default();
-    failover.synced();
+fn promoted() -> FailoverState {
+    let mut failover = FailoverState::default();
+    failover.on_synced();
     failover.isolation.begin_as_primary();
-    failover.promoted(TIMING, at(0));
+    failover.on_promotion(TIMING, at(0));
     failover
 }
 
 /// A promoted server that had its replica at 0 ms, and has run without it until `ms`.
-fn isolated_until(ms: u64) -> Failover {
+fn isolated_until(ms: u64) -> FailoverState {
     let mut failover = promoted();
     assert_eq!(review(&mut failover, 0, Some(0)), None);
     for ms in (100..=ms).step_by(100) {
@@ -57,60 +57,62 @@ fn isolated_until(ms: u64) -> Failover {
 }
 
 /// Presents a proof that is valid if the promoted server got its majority in time.
-fn accept(failover: &mut Failover, ms: u64) -> Result<(), Rejection> {
+fn accept(failover: &mut FailoverState, ms: u64) -> Result<(), ProofRejection> {
     let new = NewPrimary {
         id: ReplicationId::parse(&"a".repeat(40)).expect("40 digits"),
-        inherited: position(0),
+        inherited_position: position(0),
     };
     let proof = Proof {
-        end: new.inherited,
+        final_position: new.inherited_position,
         successor: new.id,
         gap_ms: 0,
         highest_token: 0,
-        time: at(ms).wall,
+        issued_at: at(ms).wall,
     };
-    failover.accept(&proof, new, &mut Fence::default(), at(ms))
+    failover.verify_proof(&proof, new, &mut TokenGenerator::default(), at(ms))
 }
 
 #[test]
 fn proof_is_rejected_if_the_gap_is_as_long_as_the_quiet_time() {
-    let too_slow = Rejection::TooSlow {
+    let too_slow = ProofRejection::TooSlow {
         gap_ms: 10_000,
         max_ms: 10_000,
     };
     for (ms, expected) in [(9_999, Ok(())), (10_000, Err(too_slow))] {
         let mut failover = promoted();
-        failover.saw_majority(Quiet::default(), at(ms));
+        failover.record_enough_replicas(QuietTime::default(), at(ms));
         assert_eq!(accept(&mut failover, ms), expected);
     }
 }
 
 #[test]
 fn proof_is_rejected_for_5_seconds_after_a_stall_even_with_enough_replicas() {
-    let (mut failover, mut quiet) = (promoted(), Quiet::default());
+    let (mut failover, mut quiet) = (promoted(), QuietTime::default());
     quiet.heartbeat(true, at(0));
     for ms in [3_000, 5_000, 7_000, 7_999] {
-        failover.saw_majority(quiet, at(ms));
-        assert_eq!(accept(&mut failover, ms), Err(Rejection::NoMajority));
+        failover.record_enough_replicas(quiet, at(ms));
+        assert_eq!(accept(&mut failover, ms), Err(ProofRejection::NoMajority));
         quiet.heartbeat(true, at(ms));
     }
-    failover.saw_majority(quiet, at(8_000));
+    failover.record_enough_replicas(quiet, at(8_000));
     assert_eq!(accept(&mut failover, 8_000), Ok(()));
 }
 
 #[test]
 fn proof_is_rejected_while_the_primary_may_be_replaced_even_with_enough_replicas() {
     let mut failover = isolated_until(100);
-    failover.saw_majority(Quiet::default(), at(100));
-    assert_eq!(accept(&mut failover, 100), Err(Rejection::NoMajority));
+    failover.record_enough_replicas(QuietTime::default(), at(100));
+    assert_eq!(accept(&mut failover, 100), Err(ProofRejection::NoMajority));
 }
 
 #[test]
 fn returning_replica_is_trusted_only_before_another_primary_could_grant() {
-    let limit = with_drift(TIMING.quiet_ms);
+    let limit = with_drift_margin(TIMING.quiet_ms);
     for (ms, is_trusted) in [(limit - 1, true), (limit, false)] {
         let mut failover = isolated_until(ms);
-        failover.isolation.asked_to_sync(Some(position(0)), at(ms));
+        failover
+            .isolation
+            .on_sync_request(Some(position(0)), at(ms));
         assert_eq!(review(&mut failover, ms, Some(ms)).is_none(), is_trusted);
     }
 }
@@ -118,10 +120,10 @@ fn returning_replica_is_trusted_only_before_another_primary_could_grant() {
 #[test]
 fn untrusted_replica_pauses_grants_for_a_quiet_time_from_its_first_new_acknowledgement() {
     let mut failover = isolated_until(100);
-    failover.isolation.asked_to_sync(None, at(200));
+    failover.isolation.on_sync_request(None, at(200));
     let on_old_offset = review(&mut failover, 200, Some(100));
     assert_eq!(on_old_offset, Some(Doubt::Unconfirmed));
-    let until = MonotonicMillis(300 + with_drift(TIMING.quiet_ms));
+    let until = MonotonicMillis(300 + with_drift_margin(TIMING.quiet_ms));
     for ms in 300..until.0 {
         let doubt = review(&mut failover, ms, Some(ms));
         assert_eq!(doubt, Some(Doubt::Replaced { until }), "at {ms}");
@@ -141,7 +143,7 @@ fn reset_ends_a_doubt() {
 fn losing_the_only_replica_raises_no_doubt_after_an_accepted_proof() {
     let mut failover = promoted();
     assert_eq!(review(&mut failover, 0, Some(0)), None);
-    failover.saw_majority(Quiet::default(), at(0));
+    failover.record_enough_replicas(QuietTime::default(), at(0));
     assert_eq!(accept(&mut failover, 0), Ok(()));
     assert_eq!(review(&mut failover, 100, None), None);
 }
@@ -155,6 +157,6 @@ fn only_a_gap_of_over_2_seconds_between_reviews_is_a_stall() {
 
 #[test]
 fn restarted_primary_trusts_its_aof_unless_it_needs_replicas_outside_a_cluster() {
-    assert!(trusts_own_file(0, false) && trusts_own_file(0, true) && trusts_own_file(1, true));
-    assert!(!trusts_own_file(1, false));
+    assert!(trusts_own_aof(0, false) && trusts_own_aof(0, true) && trusts_own_aof(1, true));
+    assert!(!trusts_own_aof(1, false));
 }

@@ -4,17 +4,17 @@
 //! were not in its AOF. No client may believe that its lease lasts longer than it does on the server.
 
 use crate::delivery::WaitResult;
-use crate::engine::{Caller, Engine, Lease, Outcome, Request, Wait};
+use crate::engine::{Caller, Engine, Outcome, RenewRequest, Request, Wait};
 use crate::fence::Token;
 use crate::keyspace::Keyspace;
 use crate::lease::{Deadline, Ttl};
-use crate::memory::{Memory, Value};
+use crate::memory::{MemoryKeyspace, Value};
 use crate::name::Lock;
 use crate::permits::Permits;
-use crate::queue::{Client, Limits};
+use crate::queue::{Client, WaitLimits};
 use crate::record::{Owner, RequestId};
 use crate::refusal::Refusal;
-use crate::rules::{Acquire, Done, Mode, Requester};
+use crate::rules::{Acquire, HoldUpdate, Mode, Requester};
 use crate::time::{MonotonicMicros, Now, UnixMicros};
 use crate::watchdog::ClientId;
 use proptest::prelude::*;
@@ -93,7 +93,7 @@ struct Call {
 struct World {
     mistake: Option<Mistake>,
     engine: Engine<Connection>,
-    keys: Memory,
+    keys: MemoryKeyspace,
     file: BTreeMap<(i32, Vec<u8>), Value>,
     ms: u64,
     calls: [Option<Call>; CLIENTS],
@@ -106,7 +106,7 @@ struct World {
 
 fn new_engine() -> Engine<Connection> {
     let mut engine = Engine::default();
-    engine.limits = Limits {
+    engine.limits = WaitLimits {
         total: 100,
         per_lock: 100,
         per_user: 100,
@@ -127,7 +127,7 @@ fn recent<T: Clone>(items: &[T], choice: u8) -> Option<T> {
 
 impl World {
     fn new(mistake: Option<Mistake>) -> Self {
-        let mut keys = Memory::default();
+        let mut keys = MemoryKeyspace::default();
         keys.has_append_only_file = mistake != Some(Mistake::PublishingBeforeFile);
         Self {
             mistake,
@@ -180,13 +180,13 @@ impl World {
         self.ms += 1;
         let now = self.now();
         self.keys.expire(now.wall.as_millis());
-        self.engine.time_out(now);
+        self.engine.time_out_waiters(now);
         assert!(self.engine.run_timers(&mut self.keys, now));
     }
 
     /// Writes the AOF, as the server does in each event loop iteration before it sends replies.
     fn write_file(&mut self) {
-        self.engine.announcements.mark_stored();
+        self.engine.announcements.mark_persisted();
         self.file.clone_from(&self.keys.keys);
     }
 
@@ -229,20 +229,20 @@ impl World {
     fn acquire(&mut self, client: usize, call: Call) -> Option<Token> {
         let (name, now) = (call.number.to_string(), self.now());
         let request = Request {
-            asked: Acquire {
+            acquire: Acquire {
                 owner: owner(&name),
                 ttl: Ttl::clamped(call.ttl),
-                request: RequestId::new(name.as_bytes()),
+                request_id: RequestId::new(name.as_bytes()),
                 mode: call.mode,
-                granted: None,
+                earlier_token: None,
             },
-            wait: Wait::Keep {
+            wait: Wait::Queue {
                 keep_ms: call.keep,
                 channel: Some(b"inbox+grant"),
                 poll: None,
             },
-            watch: false,
-            held_by: None,
+            wants_watchdog: false,
+            reentry_token: None,
             is_out_of_memory: false,
         };
         let caller = Connection(self.connections[client]);
@@ -279,17 +279,17 @@ impl World {
             && let Some((token, _)) = call.belief
         {
             let (name, now) = (call.number.to_string(), self.now());
-            let lease = Lease {
+            let lease = RenewRequest {
                 owner: owner(&name),
                 ttl: Ttl::clamped(call.ttl),
                 token: Some(token),
-                watch: false,
+                wants_watchdog: false,
             };
             let caller = Connection(self.connections[client]);
             if self
                 .engine
                 .renew(&mut self.keys, LOCK, &lease, now, &caller)
-                == Ok(Done::Yes)
+                == Ok(HoldUpdate::Applied)
             {
                 self.believe_reply(client, call, token);
             }
@@ -315,9 +315,9 @@ impl World {
             };
             let name = call.number.to_string();
             let state = self.keys.state(LOCK, Requester::of(owner(&name)), now);
-            let own = state.expect("it is a lock").own(owner(&name));
+            let own = state.expect("it is a lock").hold_of(owner(&name));
             own.is_some_and(|own| {
-                own.is_by(Some(token)) && own.deadline >= Some(Deadline(end.cast_signed()))
+                own.matches_token(Some(token)) && own.deadline >= Some(Deadline(end.cast_signed()))
             })
         })
     }
@@ -343,7 +343,7 @@ fn search(mistake: Option<Mistake>) -> Result<usize, Vec<[u8; 3]>> {
         }
         grants += world.grants_by_message;
         while world.engine.waits.take_any().is_some() {}
-        assert!(world.engine.waits.holds_nothing());
+        assert!(world.engine.waits.has_no_entries());
     }
     Ok(grants)
 }

@@ -4,12 +4,12 @@
 //! The rules work on a key's bytes and deadline. The model keeps the holder as a struct. It does not predict the value
 //! of a new token, but checks that the token exceeds all earlier ones.
 
-use crate::fence::{Fence, Token};
+use crate::fence::{Token, TokenGenerator};
 use crate::lease::{Deadline, Ttl};
 use crate::record::{Owner, RequestId};
 use crate::rules::{
-    Acquire, Acquired, Hold, LockState, Mode, Put, Released, Remainder, Renewed, Write, acquire,
-    release, renew,
+    Acquire, AcquireDecision, GrantWrite, Hold, LockState, Mode, RecordWrite, ReleaseDecision,
+    RenewDecision, StateAfterRelease, acquire, release, renew,
 };
 use crate::time::{UnixMicros, UnixMillis};
 use proptest::prelude::*;
@@ -35,7 +35,7 @@ impl Keyspace {
         }
     }
 
-    fn put(&mut self, put: &Put) {
+    fn put(&mut self, put: &RecordWrite) {
         self.value = Some((put.value.to_vec(), put.deadline));
     }
 
@@ -128,7 +128,7 @@ fn named(with_token: Option<bool>, token: Option<Token>) -> (Option<Token>, bool
 #[derive(Default)]
 struct Pair {
     keyspace: Keyspace,
-    fence: Fence,
+    fence: TokenGenerator,
     model: Option<Holder>,
     highest: u64,
     now: i64,
@@ -198,11 +198,11 @@ impl Pair {
         let asked = Acquire {
             owner: Owner::new(owner.as_bytes()).expect("in range"),
             ttl: Ttl::from_millis(ttl).expect("in range"),
-            request: request_bytes
+            request_id: request_bytes
                 .as_ref()
                 .map(|id| RequestId::new(id).expect("in range")),
             mode: Mode::Exclusive { reentrant },
-            granted: None,
+            earlier_token: None,
         };
         let micros = self.micros();
         let decision = acquire(
@@ -214,7 +214,7 @@ impl Pair {
         );
         match &mut self.model {
             None => {
-                let Acquired::Granted(token, Write::Record(put)) = decision else {
+                let AcquireDecision::Granted(token, GrantWrite::Record(put)) = decision else {
                     return Err(TestCaseError::fail(format!("{decision:?} of a free lock")));
                 };
                 prop_assert!(token.get() > self.highest);
@@ -229,7 +229,7 @@ impl Pair {
                 });
             }
             Some(holder) if holder.owner != owner || holder.token.is_none() => {
-                prop_assert_eq!(decision, Acquired::Busy);
+                prop_assert_eq!(decision, AcquireDecision::Busy);
             }
             Some(holder) if request.is_some() && request == holder.request => {
                 let renewed = holder
@@ -238,16 +238,16 @@ impl Pair {
                     .then_some(until);
                 let repeated = holder
                     .token
-                    .map(|token| Acquired::Repeated(token, renewed.map(Deadline)));
+                    .map(|token| AcquireDecision::Repeated(token, renewed.map(Deadline)));
                 prop_assert_eq!(Some(decision), repeated);
                 if let Some(until) = renewed {
                     self.keyspace.renew(until);
                     holder.until = Some(until);
                 }
             }
-            Some(_) if !reentrant => prop_assert_eq!(decision, Acquired::Busy),
+            Some(_) if !reentrant => prop_assert_eq!(decision, AcquireDecision::Busy),
             Some(holder) => {
-                let Acquired::Reentered(token, put) = decision else {
+                let AcquireDecision::Reentered(token, put) = decision else {
                     return Err(TestCaseError::fail(format!("{decision:?} of a re-entry")));
                 };
                 prop_assert_eq!(Some(token), holder.token);
@@ -270,12 +270,12 @@ impl Pair {
         let asked = Owner::new(owner.as_bytes()).expect("in range");
         let decision = release(&self.keyspace.state(), asked, token);
         match &mut self.model {
-            None => prop_assert_eq!(decision, Released::NoLock),
+            None => prop_assert_eq!(decision, ReleaseDecision::NoLock),
             Some(holder) if holder.owner != owner || !matches => {
-                prop_assert_eq!(decision, Released::NotYours);
+                prop_assert_eq!(decision, ReleaseDecision::NotYours);
             }
             Some(holder) if holder.holds > 1 => {
-                let Released::Ended(_, Remainder::Record(put)) = decision else {
+                let ReleaseDecision::Ended(_, StateAfterRelease::Record(put)) = decision else {
                     return Err(TestCaseError::fail(format!(
                         "{decision:?} of an inner hold"
                     )));
@@ -284,7 +284,10 @@ impl Pair {
                 holder.holds -= 1;
             }
             Some(holder) => {
-                prop_assert_eq!(decision, Released::Ended(holder.token, Remainder::Free));
+                prop_assert_eq!(
+                    decision,
+                    ReleaseDecision::Ended(holder.token, StateAfterRelease::Free)
+                );
                 self.keyspace.value = None;
                 self.model = None;
             }
@@ -305,12 +308,15 @@ impl Pair {
         let ttl = Ttl::from_millis(ttl).expect("in range");
         let decision = renew(&self.keyspace.state(), asked, token, ttl, self.micros());
         match &mut self.model {
-            None => prop_assert_eq!(decision, Renewed::NoLock),
+            None => prop_assert_eq!(decision, RenewDecision::NoLock),
             Some(holder) if holder.owner != owner || !matches => {
-                prop_assert_eq!(decision, Renewed::NotYours);
+                prop_assert_eq!(decision, RenewDecision::NotYours);
             }
             Some(holder) => {
-                prop_assert_eq!(decision, Renewed::Until(holder.token, Deadline(until)));
+                prop_assert_eq!(
+                    decision,
+                    RenewDecision::Until(holder.token, Deadline(until))
+                );
                 if let Some((_, deadline)) = &mut self.keyspace.value {
                     *deadline = Some(Deadline(until));
                 }
@@ -328,7 +334,7 @@ impl Pair {
         };
         prop_assert_eq!(
             hold.as_ref()
-                .map(|hold| (&*hold.owner, hold.holds, hold.token(), hold.deadline)),
+                .map(|hold| (&*hold.owner, hold.hold_count, hold.token(), hold.deadline)),
             self.model.as_ref().map(|holder| (
                 holder.owner.as_bytes(),
                 holder.holds,

@@ -9,7 +9,7 @@ pub use patterns::KeyPatterns;
 pub use slowlog::{Entry, Event, SlowLog};
 
 use crate::fence::Token;
-use crate::holders::Holder;
+use crate::holders::CachedHolder;
 use crate::name::Lock;
 use crate::queue::{Obstacle, Waiter};
 use crate::record::{Owner, OwnerBuf};
@@ -18,31 +18,31 @@ use crate::time::Now;
 /// Records completed holds and waits.
 #[derive(Debug, Default)]
 pub struct Monitor {
-    pub log: SlowLog,
+    pub slow_log: SlowLog,
     /// The shortest hold that is logged.
     pub slow_hold_ms: u64,
     /// The shortest wait that is logged.
     pub slow_wait_ms: u64,
     /// Keys that are held for a long time on purpose, such as leader locks. They are excluded from the histograms,
     /// which they would dominate. Slow waits for them are not logged either, but slow holds are.
-    pub long_held: KeyPatterns,
+    pub long_held_keys: KeyPatterns,
     pub hold_times: Histogram,
     pub wait_times: Histogram,
-    /// The number of waits that timed out or were given up after at least `slow_wait_ms`. Waits for `long_held` keys
-    /// are not counted.
+    /// The number of waits that timed out or were given up after at least `slow_wait_ms`. Waits for `long_held_keys`
+    /// keys are not counted.
     pub slow_timeouts: u64,
 }
 
 impl Monitor {
     /// Records how long a lock was held, when its owner releases the last hold. The token approximates the time of the
     /// grant, so the start time need not be stored.
-    pub fn released(&mut self, lock: Lock<'_>, owner: Owner<'_>, token: Token, now: Now) {
+    pub fn record_release(&mut self, lock: Lock<'_>, owner: Owner<'_>, token: Token, now: Now) {
         let held_ms = age_ms(token, now);
-        if !self.long_held.matches(lock.key) {
+        if !self.long_held_keys.matches(lock.key) {
             self.hold_times.record(held_ms);
         }
         if held_ms >= self.slow_hold_ms
-            && let Some(entry) = self.log.add(Event::Hold, lock, now)
+            && let Some(entry) = self.slow_log.add(Event::Hold, lock, now)
         {
             entry.owner = Some(owner.into());
             entry.token = Some(token);
@@ -51,9 +51,14 @@ impl Monitor {
     }
 
     /// Records the end of a wait, with the token if the request was granted.
-    pub(crate) fn wait_ended<C>(&mut self, waiter: &Waiter<C>, token: Option<Token>, now: Now) {
+    pub(crate) fn record_wait_end<C>(
+        &mut self,
+        waiter: &Waiter<C>,
+        token: Option<Token>,
+        now: Now,
+    ) {
         let lock = waiter.obstacle.lock.as_lock();
-        if self.long_held.matches(lock.key) {
+        if self.long_held_keys.matches(lock.key) {
             return;
         }
         let waited_ms = now.monotonic.as_millis().0.saturating_sub(waiter.since.0);
@@ -63,7 +68,7 @@ impl Monitor {
         }
         self.slow_timeouts += u64::from(token.is_none());
         let event = token.map_or(Event::Timeout, |_| Event::Wait);
-        if let Some(entry) = self.log.add(event, lock, now) {
+        if let Some(entry) = self.slow_log.add(event, lock, now) {
             entry.owner = Some(waiter.owner.clone());
             entry.token = token;
             entry.duration_ms = Some(waited_ms);
@@ -72,9 +77,9 @@ impl Monitor {
     }
 
     /// Records that a lock passes to a waiter because the lease of its holder expired.
-    pub(crate) fn expired(&mut self, lock: Lock<'_>, holder: &Holder, now: Now) {
-        if let Some(entry) = self.log.add(Event::Expired, lock, now)
-            && let Holder::One(owner, token) = holder
+    pub(crate) fn record_expiry(&mut self, lock: Lock<'_>, holder: &CachedHolder, now: Now) {
+        if let Some(entry) = self.slow_log.add(Event::Expired, lock, now)
+            && let CachedHolder::Exclusive(owner, token) = holder
         {
             entry.owner = Some(owner.clone());
             entry.token = *token;
@@ -83,8 +88,11 @@ impl Monitor {
     }
 
     /// Records that a request was refused with `DEADLOCK`.
-    pub(crate) fn deadlock(&mut self, owner: &OwnerBuf, obstacle: &Obstacle, now: Now) {
-        if let Some(entry) = self.log.add(Event::Deadlock, obstacle.lock.as_lock(), now) {
+    pub(crate) fn record_deadlock(&mut self, owner: &OwnerBuf, obstacle: &Obstacle, now: Now) {
+        if let Some(entry) = self
+            .slow_log
+            .add(Event::Deadlock, obstacle.lock.as_lock(), now)
+        {
             entry.owner = Some(owner.clone());
             entry.holder.clone_from(&obstacle.holder);
         }
@@ -92,5 +100,5 @@ impl Monitor {
 }
 
 fn age_ms(token: Token, now: Now) -> u64 {
-    token.age(now.wall.as_millis()).unsigned_abs()
+    token.age_ms(now.wall.as_millis()).unsigned_abs()
 }

@@ -47,7 +47,7 @@ pub struct Entry {
 #[derive(Debug, Default)]
 pub struct SlowLog {
     /// The entries of each kind of event, newest first.
-    rings: BTreeMap<Event, VecDeque<Entry>>,
+    entries_by_kind: BTreeMap<Event, VecDeque<Entry>>,
     max_len: usize,
     last_id: u64,
 }
@@ -56,7 +56,7 @@ impl SlowLog {
     /// Sets how many entries of each kind are kept, and drops older ones.
     pub fn set_max_len(&mut self, max_len: usize) {
         self.max_len = max_len;
-        for ring in self.rings.values_mut() {
+        for ring in self.entries_by_kind.values_mut() {
             ring.truncate(max_len);
             ring.shrink_to(max_len);
         }
@@ -69,7 +69,7 @@ impl SlowLog {
             return None;
         }
         self.last_id += 1;
-        let ring = self.rings.entry(event).or_default();
+        let ring = self.entries_by_kind.entry(event).or_default();
         ring.truncate(self.max_len - 1);
         ring.push_front(Entry {
             id: self.last_id,
@@ -86,7 +86,7 @@ impl SlowLog {
 
     /// All entries, newest first.
     pub fn entries(&self) -> impl Iterator<Item = &Entry> {
-        let mut rings: Vec<_> = self.rings.values().map(VecDeque::iter).collect();
+        let mut rings: Vec<_> = self.entries_by_kind.values().map(VecDeque::iter).collect();
         iter::from_fn(move || {
             let newest = rings
                 .iter_mut()

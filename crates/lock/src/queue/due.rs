@@ -1,7 +1,7 @@
 //! Schedules timeouts, and rechecks of contended locks.
 
-use super::{Client, Sweep, Ticket, WaitTable, Waiter};
-use crate::holders::Holder;
+use super::{Client, RecheckSweep, Ticket, WaitTable, Waiter};
+use crate::holders::CachedHolder;
 use crate::lease::Deadline;
 use crate::name::LockName;
 use crate::rules::LockState;
@@ -20,22 +20,23 @@ pub enum TimedOut<C> {
 
 impl<C: Client> WaitTable<C> {
     /// Caches a contended lock's holder and deadline.
-    pub fn note_state(&mut self, name: &LockName, state: &LockState<'_>) {
+    pub fn cache_state(&mut self, name: &LockName, state: &LockState<'_>) {
         let queue = self.queue(name.as_lock());
-        if let Some(holder) = queue.and_then(|queue| queue.holder.changed(state)) {
-            self.note_holder(name, holder);
+        if let Some(holder) = queue.and_then(|queue| queue.holder.updated_from(state)) {
+            self.cache_holder(name, holder);
         }
-        self.note_deadline(name, state.next_expiry());
+        self.cache_deadline(name, state.next_expiry());
     }
 
     /// Caches a contended lock's holder.
-    pub fn note_holder(&mut self, name: &LockName, holder: Holder) {
+    pub fn cache_holder(&mut self, name: &LockName, holder: CachedHolder) {
         let queue = self.queues.get_mut(&name.db);
         if let Some(queue) = queue.and_then(|queues| queues.get_mut(&name.key))
             && queue.holder != holder
         {
             self.holders.remove(name, &queue.holder);
-            self.holders.add(name, &holder, !queue.exclusive.is_empty());
+            self.holders
+                .add(name, &holder, !queue.exclusive_tickets.is_empty());
             queue.holder = holder;
         }
     }
@@ -43,7 +44,7 @@ impl<C: Client> WaitTable<C> {
     /// Caches the deadline of a contended lock's lease, and schedules a recheck of the lock for that time. If an
     /// earlier recheck is already scheduled, it is kept instead, and will find the new deadline. Extending a lease
     /// therefore needs no rescheduling.
-    pub fn note_deadline(&mut self, name: &LockName, deadline: Option<Deadline>) {
+    pub fn cache_deadline(&mut self, name: &LockName, deadline: Option<Deadline>) {
         let Some(queue) = self.queue_mut(name) else {
             return;
         };
@@ -57,31 +58,33 @@ impl<C: Client> WaitTable<C> {
             earlier => {
                 queue.recheck_after = Some(deadline);
                 if let Some(earlier) = earlier {
-                    self.rechecks.remove(&(earlier, name.clone()));
+                    self.expiry_rechecks.remove(&(earlier, name.clone()));
                 }
-                self.rechecks.insert((deadline, name.clone()));
+                self.expiry_rechecks.insert((deadline, name.clone()));
             }
         }
     }
 
     /// Schedules an immediate recheck of a contended lock.
     pub fn schedule_recheck(&mut self, name: LockName) {
-        let mark = self.next_mark;
+        let mark = self.next_recheck_number;
         if let Some(queue) = self.queue_mut(&name)
-            && queue.mark.is_none()
+            && queue.recheck_number.is_none()
         {
-            queue.mark = Some(mark);
-            self.next_mark += 1;
-            self.marked.insert(mark, name);
+            queue.recheck_number = Some(mark);
+            self.next_recheck_number += 1;
+            self.immediate_rechecks.insert(mark, name);
         }
     }
 
     /// Cancels a lock's pending immediate recheck, because the caller is checking the lock now.
-    pub(super) fn unmark(&mut self, name: &LockName) {
-        if !self.marked.is_empty()
-            && let Some(mark) = self.queue_mut(name).and_then(|queue| queue.mark.take())
+    pub(super) fn cancel_recheck(&mut self, name: &LockName) {
+        if !self.immediate_rechecks.is_empty()
+            && let Some(mark) = self
+                .queue_mut(name)
+                .and_then(|queue| queue.recheck_number.take())
         {
-            self.marked.remove(&mark);
+            self.immediate_rechecks.remove(&mark);
         }
     }
 
@@ -89,7 +92,7 @@ impl<C: Client> WaitTable<C> {
     ///
     /// The key is not read until the recheck. Unless `is_deleted` is set, the cached deadline becomes 0, so that a lock
     /// which is found free then is reported as expired.
-    pub fn mark(&mut self, name: LockName, is_deleted: bool) {
+    pub fn on_key_changed(&mut self, name: LockName, is_deleted: bool) {
         if let Some(queue) = self.queue_mut(&name) {
             queue.is_deleted = is_deleted;
             queue.deadline = (!is_deleted).then_some(Deadline(0));
@@ -98,23 +101,24 @@ impl<C: Client> WaitTable<C> {
     }
 
     /// Schedules a recheck of every contended lock, for example after `FLUSHDB` or when grants resume after a pause.
-    pub fn mark_all(&mut self) {
+    pub fn schedule_recheck_of_all(&mut self) {
         match &mut self.sweep {
-            Some(sweep) => sweep.is_outdated = true,
-            None => self.sweep = self.whole_sweep(),
+            Some(sweep) => sweep.needs_another_sweep = true,
+            None => self.sweep = self.new_sweep(),
         }
     }
 
-    fn whole_sweep(&self) -> Option<Sweep> {
-        (!self.waiters.is_empty()).then_some(Sweep {
+    fn new_sweep(&self) -> Option<RecheckSweep> {
+        (!self.waiters.is_empty()).then_some(RecheckSweep {
             next: Ticket::FIRST,
             end: Ticket(self.next_ticket),
-            is_outdated: false,
+            needs_another_sweep: false,
         })
     }
 
-    /// Continues the pass over all waiters that `mark_all` started, and schedules rechecks of their locks. Takes no
-    /// further waiter once it has visited `count` queue entries. A waiter has one entry for each of its locks.
+    /// Continues the pass over all waiters that `schedule_recheck_of_all` started, and schedules rechecks of their
+    /// locks. Takes no further waiter once it has visited `count` queue entries. A waiter has one entry for each of its
+    /// locks.
     fn advance_sweep(&mut self, count: usize) {
         let Some(sweep) = self.sweep else {
             return;
@@ -129,11 +133,11 @@ impl<C: Client> WaitTable<C> {
             names.extend(entry.locks.iter().cloned());
         }
         for name in names {
-            self.mark(name, true);
+            self.on_key_changed(name, true);
         }
         self.sweep = match next {
-            Some(next) => Some(Sweep { next, ..sweep }),
-            None if sweep.is_outdated => self.whole_sweep(),
+            Some(next) => Some(RecheckSweep { next, ..sweep }),
+            None if sweep.needs_another_sweep => self.new_sweep(),
             None => None,
         };
     }
@@ -144,18 +148,21 @@ impl<C: Client> WaitTable<C> {
             return Wakeup::default();
         }
         Wakeup {
-            at_once: !self.marked.is_empty() || self.sweep.is_some(),
-            expiry: self.rechecks.first().map(|(deadline, _)| deadline.end()),
+            at_once: !self.immediate_rechecks.is_empty() || self.sweep.is_some(),
+            expiry: self
+                .expiry_rechecks
+                .first()
+                .map(|(deadline, _)| deadline.expires_at()),
             monotonic: self.timeouts.first().map(|(until, _)| until.as_micros()),
         }
-        .and_at(self.orphans.next_due().map(MonotonicMillis::as_micros))
+        .with_deadline(self.orphans.next_due().map(MonotonicMillis::as_micros))
     }
 
     /// Takes one wait that has timed out at `now`. If only the `BLOCK` timeout of a `QUEUE` request expired, the
     /// request stays queued.
     pub fn take_timed_out(&mut self, now: MonotonicMillis) -> Option<TimedOut<C>> {
         let &(_, ticket) = self.timeouts.first().filter(|(until, _)| *until <= now)?;
-        if let Some(client) = self.end_poll(ticket, now) {
+        if let Some(client) = self.take_polling_client(ticket, now) {
             return Some(TimedOut::Poll(client));
         }
         self.leave(ticket).map(TimedOut::Waiter)
@@ -166,11 +173,11 @@ impl<C: Client> WaitTable<C> {
     pub fn take_due(&mut self, now: UnixMillis, count: usize) -> Vec<LockName> {
         self.advance_sweep(count);
         for _ in 0..count {
-            let expired = self.rechecks.first();
+            let expired = self.expiry_rechecks.first();
             if !expired.is_some_and(|(deadline, _)| deadline.has_expired(now)) {
                 break;
             }
-            if let Some((_, name)) = self.rechecks.pop_first() {
+            if let Some((_, name)) = self.expiry_rechecks.pop_first() {
                 if let Some(queue) = self.queue_mut(&name) {
                     queue.recheck_after = None;
                 }
@@ -179,10 +186,10 @@ impl<C: Client> WaitTable<C> {
         }
         let mut due = Vec::new();
         while due.len() < count
-            && let Some((_, name)) = self.marked.pop_first()
+            && let Some((_, name)) = self.immediate_rechecks.pop_first()
         {
             if let Some(queue) = self.queue_mut(&name) {
-                queue.mark = None;
+                queue.recheck_number = None;
             }
             due.push(name);
         }

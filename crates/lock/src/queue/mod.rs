@@ -13,7 +13,7 @@
 //!
 //! The table reports when the timer must [next](WaitTable::next_wakeup) fire, for example because a wait times out or a
 //! lock is due for a recheck. A recheck reads the lock's key and offers the lock to its waiters. It is due when a lease
-//! expires, or immediately if the key [changed](WaitTable::mark) or the first waiter left.
+//! expires, or immediately if the key [changed](WaitTable::on_key_changed) or the first waiter left.
 //!
 //! Adding or removing a waiter is O(log n) in the number of waiters, times the number of locks in the request. A
 //! hand-over also visits the new holder's other requests for the same lock.
@@ -27,19 +27,19 @@ pub(crate) mod sharers;
 mod waiter;
 
 pub use due::TimedOut;
-pub use offer::{Granted, HandOver, Offer, Passed};
+pub use offer::{GrantedWaiter, HandOver, HandedLock, Offer};
 pub(crate) use orphans::OrphanStep;
 pub use orphans::Orphans;
-pub use waiter::{Client, Kept, Limits, Obstacle, Ticket, WaitState, Waiter};
+pub use waiter::{Client, Obstacle, QueuedWait, Ticket, WaitLimits, WaitState, Waiter};
 
-use crate::holders::{Holder, Holders};
+use crate::holders::{CachedHolder, HolderIndex};
 use crate::lease::Deadline;
-use crate::name::{Lock, LockName, Locks};
-use crate::owners::Owners;
+use crate::name::{Lock, LockName, LockNames};
+use crate::owners::WaitersByOwner;
 use crate::record::{Owner, OwnerBuf, RequestId, RequestIdBuf};
 use crate::refusal::Refusal;
 use crate::time::{MonotonicMillis, UnixMicros, UnixMillis};
-use crate::unclaimed::Rank;
+use crate::unclaimed::QueueRank;
 use crate::users::User;
 use crate::watchdog::ClientId;
 use std::cell::{Cell, RefCell};
@@ -51,71 +51,73 @@ use std::rc::Rc;
 #[derive(Debug)]
 struct Entry<C> {
     waiter: Waiter<C>,
-    locks: Locks,
-    progress: Progress,
+    locks: LockNames,
+    progress: MultiKeyProgress,
 }
 
 /// Remembers how far the locks of a multi-key waiter have been checked. Without it, each release of one of those locks
 /// would check all of them again, which takes quadratic time in total.
 #[derive(Debug, Default)]
-struct Progress {
-    /// The waiter is known to be first in line for each of `locks[..headed]`. `reset_head` sets this to 0 when another
-    /// waiter may be inserted ahead of this one.
-    headed: usize,
+struct MultiKeyProgress {
+    /// The waiter is known to be first in line for each of `locks[..first_in_line_count]`. `reset_head_progress` sets
+    /// this to 0 when another waiter may be inserted ahead of this one.
+    first_in_line_count: usize,
     /// The index of the lock that was last found held, which is checked first.
-    held: usize,
+    last_held_index: usize,
 }
 
 /// The waiters of one lock, and the lock's cached state.
 #[derive(Debug, Default)]
 struct Queue {
-    holder: Holder,
+    holder: CachedHolder,
     /// Set when the key is reported as possibly deleted, so that the deadlock search ignores the cached `holder`.
     is_deleted: bool,
     /// All waiters, in order of arrival.
     tickets: BTreeSet<Ticket>,
     /// The waiters that also need other locks.
-    several: BTreeSet<Ticket>,
+    multi_key_tickets: BTreeSet<Ticket>,
     /// The waiters that want the lock exclusively.
-    exclusive: BTreeSet<Ticket>,
+    exclusive_tickets: BTreeSet<Ticket>,
     /// The earliest known deadline among the lock's leases. When the lock is found free, this is used to tell whether a
     /// lease expired.
     ///
-    /// A change to the key outside the module makes the real deadline unknown. [`WaitTable::mark`] then stores `None`
-    /// for a deletion, which is not an expiry. For other changes it stores 0, so that a missing key counts as expired.
+    /// A change to the key outside the module makes the real deadline unknown. [`WaitTable::on_key_changed`] then
+    /// stores `None` for a deletion, which is not an expiry. For other changes it stores 0, so that a missing key
+    /// counts as expired.
     deadline: Option<Deadline>,
     /// When the timer will check whether the lease has expired. This can be earlier than `deadline`, because a renewal
     /// does not postpone the check.
     recheck_after: Option<Deadline>,
-    /// The sequence number of this lock's entry in `WaitTable::marked`, if an immediate recheck is scheduled.
-    mark: Option<u64>,
-    sharers: RefCell<Option<Box<sharers::Note>>>,
+    /// The sequence number of this lock's entry in `WaitTable::immediate_rechecks`, if an immediate recheck is
+    /// scheduled.
+    recheck_number: Option<u64>,
+    sharers_cache: RefCell<Option<Box<sharers::CachedSharers>>>,
 }
 
 impl Queue {
     /// Whether the cached deadline has been reached.
     fn has_expired(&self, now: UnixMicros) -> bool {
         self.deadline
-            .is_some_and(|deadline| deadline.left(now.as_millis()) == 0)
+            .is_some_and(|deadline| deadline.left_ms(now.as_millis()) == 0)
     }
 }
 
-/// `check_room` refuses a re-entrant or `REQID` request if its owner already has this many waiters for the lock. One
+/// `check_limits` refuses a re-entrant or `REQID` request if its owner already has this many waiters for the lock. One
 /// hand-over may grant all such requests of an owner, so this limit bounds the cost of a hand-over.
 const MAX_OF_OWNER: usize = 100;
 
-/// The maximum number of queues that `contended` takes from each bucket of `WaitTable::long`. It bounds the cost of
-/// sorting them by length.
+/// The maximum number of queues that `contended` takes from each bucket of `WaitTable::queues_by_length`. It bounds the
+/// cost of sorting them by length.
 const SORTED: usize = 1_000;
 
 /// The progress of an incremental recheck of all waiters' locks.
 #[derive(Clone, Copy, Debug)]
-struct Sweep {
+struct RecheckSweep {
     next: Ticket,
     end: Ticket,
-    /// Whether `mark_all` was called again during this sweep, so that another sweep must follow. If the sweep restarted
-    /// instead, repeated `FLUSHDB` commands could keep it from ever reaching the last waiters.
-    is_outdated: bool,
+    /// Whether `schedule_recheck_of_all` was called again during this sweep, so that another sweep must follow. If the
+    /// sweep restarted instead, repeated `FLUSHDB` commands could keep it from ever reaching the last waiters.
+    needs_another_sweep: bool,
 }
 
 /// The requests that wait for single-server locks. Quorum requests have separate queues.
@@ -128,35 +130,35 @@ pub struct WaitTable<C: Client> {
     queues: BTreeMap<i32, BTreeMap<Rc<[u8]>, Box<Queue>>>,
     /// The last emptied queue, kept for reuse. A lock that alternates between two clients would otherwise allocate a
     /// queue at each hand-over.
-    spare: Option<Box<Queue>>,
+    spare_queue: Option<Box<Queue>>,
     /// All waiters, indexed by owner.
-    owners: Owners,
+    by_owner: WaitersByOwner,
     /// The known holders of contended locks.
-    holders: Holders,
+    holders: HolderIndex,
     /// The waiters whose clients are blocked.
     blocked: BTreeMap<C::Handle, Ticket>,
     /// The number of `QUEUE` waiters per connection.
-    kept_by: BTreeMap<ClientId, usize>,
+    queued_per_client: BTreeMap<ClientId, usize>,
     pub orphans: Orphans,
     /// Queues with at least two requests, by the binary logarithm of their length.
-    long: BTreeMap<u32, BTreeSet<LockName>>,
+    queues_by_length: BTreeMap<u32, BTreeSet<LockName>>,
     /// Contended locks, each with the time at which to check whether its lease has expired.
-    rechecks: BTreeSet<(Deadline, LockName)>,
+    expiry_rechecks: BTreeSet<(Deadline, LockName)>,
     /// The waiters that have a timeout, ordered by when it expires.
     timeouts: BTreeSet<(MonotonicMillis, Ticket)>,
     /// The locks to recheck immediately. FIFO order keeps frequently changed locks from starving the others.
-    marked: BTreeMap<u64, LockName>,
-    next_mark: u64,
+    immediate_rechecks: BTreeMap<u64, LockName>,
+    next_recheck_number: u64,
     /// Re-entries and retries by a lock's holder that are queued only because grants are paused (the quiet time).
     pub(crate) deferred: BTreeSet<Ticket>,
-    sweep: Option<Sweep>,
+    sweep: Option<RecheckSweep>,
     next_ticket: u64,
     /// How many times a waiter has rejoined a queue at its earlier position. When this changes, the deadlock search
-    /// discards what it has cached in `Queue::sharers`.
-    returns: u64,
-    /// The ticket at which [`oldest`](WaitTable::oldest) resumes its scan. Earlier waiters are known to wait for keys
-    /// that the scan ignores.
-    exempt_before: Cell<Ticket>,
+    /// discards what it has cached in `Queue::sharers_cache`.
+    rejoin_count: u64,
+    /// The ticket at which [`oldest_wait_start`](WaitTable::oldest_wait_start) resumes its scan. Earlier waiters are
+    /// known to wait for keys that the scan ignores.
+    oldest_scan_start: Cell<Ticket>,
 }
 
 impl<C: Client> Default for WaitTable<C> {
@@ -164,22 +166,22 @@ impl<C: Client> Default for WaitTable<C> {
         Self {
             waiters: BTreeMap::new(),
             queues: BTreeMap::new(),
-            spare: None,
-            owners: Owners::default(),
-            holders: Holders::default(),
+            spare_queue: None,
+            by_owner: WaitersByOwner::default(),
+            holders: HolderIndex::default(),
             blocked: BTreeMap::new(),
-            kept_by: BTreeMap::default(),
+            queued_per_client: BTreeMap::default(),
             orphans: Orphans::default(),
-            long: BTreeMap::new(),
-            rechecks: BTreeSet::new(),
+            queues_by_length: BTreeMap::new(),
+            expiry_rechecks: BTreeSet::new(),
             timeouts: BTreeSet::new(),
-            marked: BTreeMap::new(),
-            next_mark: 0,
+            immediate_rechecks: BTreeMap::new(),
+            next_recheck_number: 0,
             deferred: BTreeSet::new(),
             sweep: None,
             next_ticket: 0,
-            returns: 0,
-            exempt_before: Cell::new(Ticket::FIRST),
+            rejoin_count: 0,
+            oldest_scan_start: Cell::new(Ticket::FIRST),
         }
     }
 }
@@ -190,7 +192,7 @@ impl<C: Client> WaitTable<C> {
     }
 
     /// Returns the owned name of `lock` without allocating, or `None` if it has no waiters.
-    pub fn name(&self, lock: Lock<'_>) -> Option<LockName> {
+    pub fn contended_name(&self, lock: Lock<'_>) -> Option<LockName> {
         if self.waiters.is_empty() {
             return None;
         }
@@ -202,8 +204,8 @@ impl<C: Client> WaitTable<C> {
     }
 
     /// Returns an owned name for `lock`, sharing the key's bytes with its queue if it has one.
-    pub fn shared_name(&self, lock: Lock<'_>) -> LockName {
-        self.name(lock).unwrap_or_else(|| lock.into())
+    pub fn owned_name(&self, lock: Lock<'_>) -> LockName {
+        self.contended_name(lock).unwrap_or_else(|| lock.into())
     }
 
     /// The number of requests in this table. A request for several locks counts once.
@@ -222,14 +224,14 @@ impl<C: Client> WaitTable<C> {
     }
 
     /// How many requests wait for a lock.
-    pub fn waiting_for(&self, lock: Lock<'_>) -> usize {
+    pub fn waiter_count(&self, lock: Lock<'_>) -> usize {
         self.queue(lock).map_or(0, |queue| queue.tickets.len())
     }
 
     /// Whether `lock` has a waiter ahead of position `rank`. `None` stands for the end of the queue.
-    pub fn has_ahead(&self, lock: Lock<'_>, rank: Option<Rank>) -> bool {
+    pub fn has_waiter_ahead(&self, lock: Lock<'_>, rank: Option<QueueRank>) -> bool {
         let head = self.queue(lock).and_then(|queue| queue.tickets.first());
-        head.is_some_and(|head| rank.is_none_or(|rank| head.0 < rank.number))
+        head.is_some_and(|head| rank.is_none_or(|rank| head.0 < rank.arrival_number))
     }
 
     /// The requests that wait for a lock, in queue order.
@@ -249,7 +251,7 @@ impl<C: Client> WaitTable<C> {
     /// approximate if more than `SORTED` queues have a similar length.
     pub fn contended(&self, db: i32, count: usize) -> Vec<(Rc<[u8]>, usize)> {
         let mut found = Vec::new();
-        for names in self.long.values().rev() {
+        for names in self.queues_by_length.values().rev() {
             let names = names.iter().filter(|name| name.db == db);
             found.extend(names.take(SORTED).cloned());
             if found.len() >= count {
@@ -266,7 +268,7 @@ impl<C: Client> WaitTable<C> {
         let mut lines: Vec<(Rc<[u8]>, usize)> = found
             .chain(short)
             .map(|key| {
-                let waiting = self.waiting_for(Lock { db, key: &key });
+                let waiting = self.waiter_count(Lock { db, key: &key });
                 (key, waiting)
             })
             .collect();
@@ -277,17 +279,17 @@ impl<C: Client> WaitTable<C> {
 
     /// The locks that `owner` waits for, each with the waiter's ticket.
     pub(super) fn waits_of(&self, owner: &OwnerBuf) -> impl Iterator<Item = (&LockName, Ticket)> {
-        self.owners.of(owner)
+        self.by_owner.waits_of(owner)
     }
 
     /// The cached holder of a contended lock, or `None` if its lease has expired or the cache may be stale.
-    pub(super) fn holder(&self, name: &LockName, now: UnixMillis) -> Option<&Holder> {
+    pub(super) fn holder(&self, name: &LockName, now: UnixMillis) -> Option<&CachedHolder> {
         let queue = self.queue(name.as_lock())?;
         let is_over = queue.deadline.is_some_and(|end| end.has_expired(now));
         (!is_over && !queue.is_deleted && self.sweep.is_none()).then_some(&queue.holder)
     }
 
-    pub(super) fn holders(&self) -> &Holders {
+    pub(super) fn holders(&self) -> &HolderIndex {
         &self.holders
     }
 
@@ -315,8 +317,8 @@ impl<C: Client> WaitTable<C> {
 
     /// The tickets of `owner`'s waiters for `lock`, in order of arrival.
     pub(crate) fn tickets_of(&self, lock: Lock<'_>, owner: Owner<'_>) -> Vec<Ticket> {
-        self.name(lock)
-            .map(|name| self.owners.at(&owner.into(), &name))
+        self.contended_name(lock)
+            .map(|name| self.by_owner.tickets_of(&owner.into(), &name))
             .unwrap_or_default()
     }
 
@@ -327,18 +329,18 @@ impl<C: Client> WaitTable<C> {
         owner: &OwnerBuf,
         request: RequestId<'_>,
     ) -> Option<Ticket> {
-        let tickets = self.owners.at(owner, name);
+        let tickets = self.by_owner.tickets_of(owner, name);
         tickets.into_iter().find(|ticket| {
             let waiter = self.waiter(*ticket);
             waiter.is_some_and(|waiter| {
-                matches!(waiter.wait_state, WaitState::Kept(_))
-                    && waiter.request.as_ref().map(RequestIdBuf::as_request) == Some(request)
+                matches!(waiter.wait_state, WaitState::Queued(_))
+                    && waiter.request_id.as_ref().map(RequestIdBuf::as_request) == Some(request)
             })
         })
     }
 
     /// The multi-key waiters ahead of `place`, nearest first. `None` stands for the end of the queue.
-    pub(super) fn nearest_several_before(
+    pub(super) fn multi_key_waiters_ahead(
         &self,
         name: &LockName,
         place: Option<Ticket>,
@@ -346,7 +348,7 @@ impl<C: Client> WaitTable<C> {
         let end = place.unwrap_or(Ticket::LAST);
         let queue = self.queue(name.as_lock()).into_iter();
         queue
-            .flat_map(move |queue| queue.several.range(..end).rev())
+            .flat_map(move |queue| queue.multi_key_tickets.range(..end).rev())
             .filter_map(|ticket| self.waiter(*ticket))
     }
 
@@ -354,7 +356,7 @@ impl<C: Client> WaitTable<C> {
     pub(super) fn is_behind_exclusive(&self, name: &LockName, place: Option<Ticket>) -> bool {
         let end = place.unwrap_or(Ticket::LAST);
         self.queue(name.as_lock())
-            .and_then(|queue| queue.exclusive.first())
+            .and_then(|queue| queue.exclusive_tickets.first())
             .is_some_and(|first| *first < end)
     }
 
@@ -369,29 +371,31 @@ impl<C: Client> WaitTable<C> {
 
     /// Fails with `QUEUEFULL` if a new waiter would exceed a limit. `owner` must be set if the request is re-entrant or
     /// has a `REQID`. `keeper` is the client's connection, and must be set if the request uses `QUEUE`.
-    pub fn check_room(
+    pub fn check_limits(
         &self,
         locks: &[LockName],
         owner: Option<&OwnerBuf>,
         user: &User,
         keeper: Option<ClientId>,
-        limits: &Limits,
+        limits: &WaitLimits,
     ) -> Result<(), Refusal> {
         let waits_often = |owner| {
-            let mut places = locks.iter().map(|lock| self.owners.at(owner, lock).len());
+            let mut places = locks
+                .iter()
+                .map(|lock| self.by_owner.tickets_of(owner, lock).len());
             places.any(|count| count >= MAX_OF_OWNER)
         };
         if owner.is_some_and(waits_often) {
-            return Err(Refusal::OwnerWaits);
+            return Err(Refusal::TooManyOwnerWaits);
         }
         let more = locks.len();
-        let kept = |client| self.kept_by.get(&client).map_or(0, |kept| *kept) as u64;
-        let is_long = |lock: &LockName| self.waiting_for(lock.as_lock()) as u64 >= limits.per_lock;
-        let full = if (self.owners.len() + more) as u64 > limits.total {
+        let kept = |client| self.queued_per_client.get(&client).map_or(0, |kept| *kept) as u64;
+        let is_long = |lock: &LockName| self.waiter_count(lock.as_lock()) as u64 >= limits.per_lock;
+        let full = if (self.by_owner.len() + more) as u64 > limits.total {
             "lock.max-waiters"
         } else if locks.iter().any(is_long) {
             "lock.max-waiters-per-key"
-        } else if (user.places.get() + more) as u64 > limits.per_user {
+        } else if (user.queue_entries.get() + more) as u64 > limits.per_user {
             "lock.max-waiters-per-user"
         } else if keeper.is_some_and(|client| kept(client) >= limits.per_client) {
             "lock.max-waiters-per-client"

@@ -1,14 +1,16 @@
 //! Offering a lock to the head of its queue.
 
 use super::{Client, Ticket, WaitTable, Waiter};
-use crate::fence::{Fence, Token};
-use crate::holders::Holder;
-use crate::name::{LockName, Locks};
+use crate::fence::{Token, TokenGenerator};
+use crate::holders::CachedHolder;
+use crate::name::{LockName, LockNames};
 use crate::quiet::MaxTtl;
 use crate::refusal::Refusal;
-use crate::rules::{Acquired, Hold, LockState, Write, acquire, grant_under, lease};
+use crate::rules::{
+    AcquireDecision, GrantWrite, Hold, LockState, acquire, grant_with_token, lease_deadline,
+};
 use crate::time::Now;
-use crate::unclaimed::Rank;
+use crate::unclaimed::QueueRank;
 use smallvec::SmallVec;
 use std::fmt::Debug;
 
@@ -25,7 +27,7 @@ pub enum Offer<C> {
     Accepted(HandOver<C>),
     /// The first waiter needs other locks too, and is first in line for all of them. Call [`WaitTable::grant_all`] if
     /// those locks are free as well.
-    Several(Ticket),
+    NeedsOtherLocks(Ticket),
 }
 
 /// The grant of a lock to its first waiter, or of several locks to a multi-key waiter.
@@ -33,30 +35,30 @@ pub enum Offer<C> {
 pub struct HandOver<C> {
     pub token: Token,
     /// The granted locks: one, or all locks of a multi-key request.
-    pub locks: SmallVec<[Passed; 1]>,
+    pub locks: SmallVec<[HandedLock; 1]>,
     /// The granted requests: the first waiter, then any re-entries and duplicates from the same owner. Never empty.
-    pub granted: SmallVec<[Granted<C>; 1]>,
+    pub waiters: SmallVec<[GrantedWaiter<C>; 1]>,
 }
 
 /// One lock of a hand-over.
 #[derive(Debug)]
-pub struct Passed {
+pub struct HandedLock {
     pub name: LockName,
     /// The write that makes the new owner the holder.
-    pub write: Write,
+    pub write: GrantWrite,
     /// The previous holder, if this hand-over is attributed to an expired lease.
-    pub expired: Option<Holder>,
+    pub expired_holder: Option<CachedHolder>,
 }
 
 /// A request that was granted.
 #[derive(Debug)]
-pub struct Granted<C> {
-    pub rank: Rank,
+pub struct GrantedWaiter<C> {
+    pub rank: QueueRank,
     pub waiter: Waiter<C>,
-    pub locks: Locks,
+    pub locks: LockNames,
     /// Which of the new owner's holds this request got, counting from 0. Each re-entry adds a hold. A request that is
     /// recognised as a duplicate shares the hold of the original.
-    pub hold: usize,
+    pub hold_index: usize,
 }
 
 impl<C: Client> WaitTable<C> {
@@ -71,9 +73,9 @@ impl<C: Client> WaitTable<C> {
         is_released: bool,
         now: Now,
         max_ttl: MaxTtl,
-        fence: &mut Fence,
+        fence: &mut TokenGenerator,
     ) -> Result<Offer<C>, Refusal> {
-        self.unmark(name);
+        self.cancel_recheck(name);
         let Some(queue) = self.queue(name.as_lock()) else {
             return Ok(Offer::Declined);
         };
@@ -86,34 +88,36 @@ impl<C: Client> WaitTable<C> {
         };
         if head.locks.len() > 1 {
             if *state != LockState::Free {
-                self.note_state(name, state);
+                self.cache_state(name, state);
                 return Ok(Offer::Declined);
             }
             if !after_expiry {
                 // The lock is free, but its hand-over may come much later, because the waiter needs other locks too.
                 // Record it as free now, which clears any cached deadline. Otherwise that deadline could pass
                 // meanwhile, and the hand-over would report an expiry that never happened.
-                self.note_state(name, state);
+                self.cache_state(name, state);
             }
-            return Ok(if self.heads_all(ticket) {
-                Offer::Several(ticket)
+            return Ok(if self.is_head_of_all_queues(ticket) {
+                Offer::NeedsOtherLocks(ticket)
             } else {
                 Offer::Declined
             });
         }
         if matches!(state, LockState::Exclusive(_)) {
-            self.note_state(name, state);
+            self.cache_state(name, state);
             return Ok(Offer::Declined);
         }
-        let asked = head.waiter.granted(now.monotonic.as_millis(), max_ttl);
+        let asked = head
+            .waiter
+            .as_acquire_granted_at(now.monotonic.as_millis(), max_ttl);
         match acquire(state, &asked, false, now.wall, fence) {
-            Acquired::Granted(token, write) => {
-                let passed = Passed {
+            AcquireDecision::Granted(token, write) => {
+                let passed = HandedLock {
                     name: name.clone(),
                     write,
-                    expired: after_expiry.then(|| queue.holder.clone()),
+                    expired_holder: after_expiry.then(|| queue.holder.clone()),
                 };
-                Ok(self.accept(
+                Ok(self.build_hand_over(
                     ticket,
                     token,
                     SmallVec::from_iter([passed]),
@@ -122,10 +126,10 @@ impl<C: Client> WaitTable<C> {
                     fence,
                 ))
             }
-            Acquired::NoTokenLeft => Err(Refusal::NoTokenLeft),
+            AcquireDecision::NoTokenLeft => Err(Refusal::NoTokenLeft),
             // The lock is shared, and this waiter cannot join its holders.
             _ => {
-                self.note_state(name, state);
+                self.cache_state(name, state);
                 Ok(Offer::Declined)
             }
         }
@@ -138,7 +142,7 @@ impl<C: Client> WaitTable<C> {
         ticket: Ticket,
         now: Now,
         max_ttl: MaxTtl,
-        fence: &mut Fence,
+        fence: &mut TokenGenerator,
     ) -> Result<Offer<C>, Refusal> {
         let Some(entry) = self.waiters.get(&ticket) else {
             return Ok(Offer::Declined);
@@ -149,37 +153,37 @@ impl<C: Client> WaitTable<C> {
         let locks = entry
             .locks
             .iter()
-            .map(|name| Passed {
+            .map(|name| HandedLock {
                 name: name.clone(),
-                write: grant_under(token, &asked, now.wall),
-                expired: self
+                write: grant_with_token(token, &asked, now.wall),
+                expired_holder: self
                     .queue(name.as_lock())
                     .filter(|queue| queue.has_expired(now.wall))
                     .map(|queue| queue.holder.clone()),
             })
             .collect();
-        Ok(self.accept(ticket, token, locks, now, max_ttl, fence))
+        Ok(self.build_hand_over(ticket, token, locks, now, max_ttl, fence))
     }
 
     /// Builds the hand-over, and dequeues the granted waiter and any requests of its owner that are granted with it.
-    fn accept(
+    fn build_hand_over(
         &mut self,
         ticket: Ticket,
         token: Token,
-        mut locks: SmallVec<[Passed; 1]>,
+        mut locks: SmallVec<[HandedLock; 1]>,
         now: Now,
         max_ttl: MaxTtl,
-        fence: &mut Fence,
+        fence: &mut TokenGenerator,
     ) -> Offer<C> {
         let Some(entry) = self.remove(ticket) else {
             return Offer::Declined;
         };
         let owner = entry.waiter.owner.clone();
-        let mut granted = SmallVec::from_iter([Granted {
+        let mut granted = SmallVec::from_iter([GrantedWaiter {
             rank: ticket.rank(entry.waiter.since),
             waiter: entry.waiter,
             locks: entry.locks,
-            hold: 0,
+            hold_index: 0,
         }]);
         for passed in &mut locks {
             if self.queue(passed.name.as_lock()).is_none() {
@@ -189,17 +193,17 @@ impl<C: Client> WaitTable<C> {
             self.grant_same_owner(passed, token, &mut granted, now, max_ttl, fence);
             if self.queue(passed.name.as_lock()).is_some() {
                 let holder = match passed.write {
-                    Write::Record(_) => Holder::One(owner.clone(), Some(token)),
-                    Write::Share(..) => Holder::Shared,
+                    GrantWrite::Record(_) => CachedHolder::Exclusive(owner.clone(), Some(token)),
+                    GrantWrite::Share(..) => CachedHolder::Shared,
                 };
-                self.note_holder(&passed.name, holder);
-                self.note_deadline(&passed.name, passed.write.deadline());
+                self.cache_holder(&passed.name, holder);
+                self.cache_deadline(&passed.name, passed.write.deadline());
             }
         }
         Offer::Accepted(HandOver {
             token,
             locks,
-            granted,
+            waiters: granted,
         })
     }
 
@@ -207,90 +211,91 @@ impl<C: Client> WaitTable<C> {
     /// holder is the owner of `granted[0]`.
     fn grant_same_owner(
         &mut self,
-        passed: &mut Passed,
+        passed: &mut HandedLock,
         token: Token,
-        granted: &mut SmallVec<[Granted<C>; 1]>,
+        granted: &mut SmallVec<[GrantedWaiter<C>; 1]>,
         now: Now,
         max_ttl: MaxTtl,
-        fence: &mut Fence,
+        fence: &mut TokenGenerator,
     ) {
         let Some(owner) = granted.first().map(|first| first.waiter.owner.clone()) else {
             return;
         };
         let monotonic = now.monotonic.as_millis();
-        for ticket in self.owners.at(&owner, &passed.name) {
+        for ticket in self.by_owner.tickets_of(&owner, &passed.name) {
             let Some(entry) = self.waiters.get(&ticket) else {
                 continue;
             };
-            let mut asked = entry.waiter.granted(monotonic, max_ttl);
+            let mut asked = entry.waiter.as_acquire_granted_at(monotonic, max_ttl);
             if entry.locks.len() > 1 || !max_ttl.allows(entry.waiter.ttl) {
                 continue;
             }
             // The lock's record keeps only the latest request id, and the replay cache does not have these grants yet.
             // So look for the original of a duplicate in `granted`.
             let original = granted.iter().find(|other| {
-                asked.request.is_some()
-                    && other.waiter.as_acquire().request == asked.request
+                asked.request_id.is_some()
+                    && other.waiter.as_acquire().request_id == asked.request_id
                     && other.locks == entry.locks
             });
-            asked.granted = original.map(|_| token);
-            let repeated = original.map_or(0, |original| original.hold);
+            asked.earlier_token = original.map(|_| token);
+            let repeated = original.map_or(0, |original| original.hold_index);
             let next = granted
                 .iter()
-                .map(|other| other.hold + 1)
+                .map(|other| other.hold_index + 1)
                 .max()
                 .unwrap_or(0);
             let hold = match &mut passed.write {
-                Write::Record(put) => {
+                GrantWrite::Record(put) => {
                     let hold = Hold::of_string(&put.value, put.deadline);
                     match acquire(&LockState::Exclusive(hold), &asked, false, now.wall, fence) {
-                        Acquired::Reentered(_, more) => {
+                        AcquireDecision::Reentered(_, more) => {
                             *put = more;
                             next
                         }
                         // A duplicate shares the hold of its original.
-                        Acquired::Repeated(_, lease) => {
+                        AcquireDecision::Repeated(_, lease) => {
                             put.deadline = lease.or(put.deadline);
                             repeated
                         }
                         _ => continue,
                     }
                 }
-                Write::Share(deadline, permits) => {
+                GrantWrite::Share(deadline, permits) => {
                     let is_repeated = granted.first().is_some_and(|first| {
                         let first = first.waiter.as_acquire();
-                        asked.request.is_some() && first.request == asked.request
+                        asked.request_id.is_some() && first.request_id == asked.request_id
                     });
                     if !is_repeated || !asked.mode.is_shared() || asked.mode.permits() != *permits {
                         continue;
                     }
-                    *deadline = lease(true, asked.ttl, now.wall.as_millis()).max(*deadline);
+                    *deadline =
+                        lease_deadline(true, asked.ttl, now.wall.as_millis()).max(*deadline);
                     0
                 }
             };
-            granted.extend(self.remove(ticket).map(|entry| Granted {
+            granted.extend(self.remove(ticket).map(|entry| GrantedWaiter {
                 rank: ticket.rank(entry.waiter.since),
                 waiter: entry.waiter,
                 locks: entry.locks,
-                hold,
+                hold_index: hold,
             }));
         }
     }
 
     /// Whether no waiter or queue is left in the table or its indexes. Tests use it to detect leaks.
     #[cfg(any(test, feature = "models"))]
-    pub(crate) fn holds_nothing(&self) -> bool {
+    pub(crate) fn has_no_entries(&self) -> bool {
         self.contended_len() == 0
             && self.waiters.is_empty()
-            && self.owners.len() == 0
+            && self.by_owner.len() == 0
             && self.holders.is_empty()
             && self.blocked.is_empty()
-            && self.kept_by.is_empty()
-            && !self.orphans.are_possible()
-            && self.long.is_empty()
-            && self.rechecks.is_empty()
+            && self.queued_per_client.is_empty()
+            && !self.orphans.has_tracked_waiters()
+            && self.queues_by_length.is_empty()
+            && self.expiry_rechecks.is_empty()
             && self.timeouts.is_empty()
-            && self.marked.is_empty()
+            && self.immediate_rechecks.is_empty()
             && self.deferred.is_empty()
     }
 }

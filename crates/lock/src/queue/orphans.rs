@@ -30,7 +30,7 @@ const GRACE_AFTER_PAUSE_MS: u64 = 3_000;
 /// One step of work on closed connections.
 pub(crate) enum OrphanStep {
     Notify(Ticket),
-    /// The waiter must leave its queue, unless [`Orphans::spare`] extends its grace period.
+    /// The waiter must leave its queue, unless [`Orphans::postpone_drop`] extends its grace period.
     Drop(Ticket),
     /// A closed connection has no more waiters to notify, or no more to drop. The caller has nothing to do for this
     /// step.
@@ -41,32 +41,32 @@ pub(crate) enum OrphanStep {
 #[derive(Debug, Default)]
 pub struct Orphans {
     /// The waiters that become orphans if their connection closes.
-    pub(super) places: BTreeSet<(ClientId, Ticket)>,
-    closed: BTreeSet<ClientId>,
+    pub(super) tickets_by_client: BTreeSet<(ClientId, Ticket)>,
+    closed_clients: BTreeSet<ClientId>,
     /// Closed connections in order of their notification time, each with the next ticket to notify.
     to_notify: VecDeque<(MonotonicMillis, ClientId, Ticket)>,
     to_drop: BTreeSet<(MonotonicMillis, ClientId)>,
     /// The `NOTIFY` channels of clients that have recently reconnected and retried a request. Each maps to the time
     /// until which that client's other waiters are kept.
-    returning: BTreeMap<Rc<[u8]>, MonotonicMillis>,
-    /// The size of `returning` after its expired entries were last removed. The next clean-up is due when the map has
-    /// grown to more than twice this size.
-    returning_kept: usize,
-    /// No grace period ends before this time. `writes_paused` sets it, since clients cannot retry while writes are
-    /// paused.
+    reconnected_channels: BTreeMap<Rc<[u8]>, MonotonicMillis>,
+    /// The size of `reconnected_channels` after its expired entries were last removed. The next clean-up is due when
+    /// the map has grown to more than twice this size.
+    reconnected_len_after_cleanup: usize,
+    /// No grace period ends before this time. `extend_grace_for_pause` sets it, since clients cannot retry while writes
+    /// are paused.
     grace_until: MonotonicMillis,
 }
 
 impl Orphans {
     /// Whether any waiter is an [orphan](Orphans), or would become one if its connection closed.
-    pub fn are_possible(&self) -> bool {
-        !self.places.is_empty()
+    pub fn has_tracked_waiters(&self) -> bool {
+        !self.tickets_by_client.is_empty()
     }
 
     /// Called when a connection closes. If that leaves [orphans](Orphans), schedules the messages that prompt their
     /// client to retry.
     pub fn connection_closed(&mut self, client: ClientId, now: MonotonicMillis) {
-        if self.next_place(client, Ticket::FIRST).is_some() && self.closed.insert(client) {
+        if self.next_ticket(client, Ticket::FIRST).is_some() && self.closed_clients.insert(client) {
             let due = MonotonicMillis(now.0 + NOTIFY_AFTER_MS);
             self.to_notify.push_back((due, client, Ticket::FIRST));
         }
@@ -74,25 +74,25 @@ impl Orphans {
 
     /// Extends the grace period of closed connections to at least `GRACE_AFTER_PAUSE_MS` from `now`, because their
     /// clients cannot retry while the server pauses writes.
-    pub fn writes_paused(&mut self, now: MonotonicMillis) {
+    pub fn extend_grace_for_pause(&mut self, now: MonotonicMillis) {
         self.grace_until = MonotonicMillis(now.0 + GRACE_AFTER_PAUSE_MS);
     }
 
     /// Records that a client has retried a request after its connection closed. The client is evidently alive, so its
     /// other waiters on `channel` get another `GRACE_MS` to be retried.
-    pub(crate) fn came_back(&mut self, channel: Rc<[u8]>, now: MonotonicMillis) {
-        if self.returning.len() > 2 * self.returning_kept {
-            self.returning.retain(|_, until| *until > now);
-            self.returning_kept = self.returning.len();
+    pub(crate) fn record_reconnect(&mut self, channel: Rc<[u8]>, now: MonotonicMillis) {
+        if self.reconnected_channels.len() > 2 * self.reconnected_len_after_cleanup {
+            self.reconnected_channels.retain(|_, until| *until > now);
+            self.reconnected_len_after_cleanup = self.reconnected_channels.len();
         }
-        self.returning
+        self.reconnected_channels
             .insert(channel, MonotonicMillis(now.0 + GRACE_MS));
     }
 
     /// Postpones dropping the waiters of the first connection in `to_drop`, if their client has recently retried
     /// another request with the same `channel`. Returns whether the drop was postponed.
-    pub(crate) fn spare(&mut self, channel: &[u8], now: MonotonicMillis) -> bool {
-        if let Some(&until) = self.returning.get(channel)
+    pub(crate) fn postpone_drop(&mut self, channel: &[u8], now: MonotonicMillis) -> bool {
+        if let Some(&until) = self.reconnected_channels.get(channel)
             && until > now
             && let Some((_, client)) = self.to_drop.pop_first()
         {
@@ -103,11 +103,11 @@ impl Orphans {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.closed.is_empty()
+        self.closed_clients.is_empty()
     }
 
     pub(crate) fn is_closed(&self, client: ClientId) -> bool {
-        self.closed.contains(&client)
+        self.closed_clients.contains(&client)
     }
 
     pub(super) fn next_due(&self) -> Option<MonotonicMillis> {
@@ -120,12 +120,12 @@ impl Orphans {
     }
 
     /// Returns the next action that is due for the waiters of closed connections, or `None` if nothing is due at `now`.
-    pub(crate) fn step(&mut self, now: MonotonicMillis) -> Option<OrphanStep> {
+    pub(crate) fn next_step(&mut self, now: MonotonicMillis) -> Option<OrphanStep> {
         if let Some(&(due, client, from)) = self.to_notify.front()
             && due <= now
         {
             self.to_notify.pop_front();
-            if let Some(ticket) = self.next_place(client, from) {
+            if let Some(ticket) = self.next_ticket(client, from) {
                 self.to_notify
                     .push_front((due, client, Ticket(ticket.0 + 1)));
                 return Some(OrphanStep::Notify(ticket));
@@ -138,16 +138,18 @@ impl Orphans {
         if self.grace_until.max(due) > now {
             return None;
         }
-        if let Some(ticket) = self.next_place(client, Ticket::FIRST) {
+        if let Some(ticket) = self.next_ticket(client, Ticket::FIRST) {
             return Some(OrphanStep::Drop(ticket));
         }
         self.to_drop.pop_first();
-        self.closed.remove(&client);
+        self.closed_clients.remove(&client);
         Some(OrphanStep::Advanced)
     }
 
-    fn next_place(&self, client: ClientId, from: Ticket) -> Option<Ticket> {
-        let mut places = self.places.range((client, from)..=(client, Ticket::LAST));
+    fn next_ticket(&self, client: ClientId, from: Ticket) -> Option<Ticket> {
+        let mut places = self
+            .tickets_by_client
+            .range((client, from)..=(client, Ticket::LAST));
         places.next().map(|(_, ticket)| *ticket)
     }
 }
@@ -159,11 +161,13 @@ mod tests {
     /// Runs all due steps. Returns the notified tickets and the dropped tickets.
     fn run(orphans: &mut Orphans, now: u64) -> [Vec<u64>; 2] {
         let (mut notified, mut dropped) = (Vec::new(), Vec::new());
-        while let Some(step) = orphans.step(MonotonicMillis(now)) {
+        while let Some(step) = orphans.next_step(MonotonicMillis(now)) {
             match step {
                 OrphanStep::Notify(ticket) => notified.push(ticket.0),
                 OrphanStep::Drop(ticket) => {
-                    orphans.places.retain(|(_, other)| *other != ticket);
+                    orphans
+                        .tickets_by_client
+                        .retain(|(_, other)| *other != ticket);
                     dropped.push(ticket.0);
                 }
                 OrphanStep::Advanced => {}
@@ -176,16 +180,18 @@ mod tests {
     fn reconnecting_client_does_not_delay_dropping_the_waiters_of_another() {
         let mut orphans = Orphans::default();
         for number in [1, 2] {
-            orphans.places.insert((ClientId(number), Ticket(number)));
+            orphans
+                .tickets_by_client
+                .insert((ClientId(number), Ticket(number)));
             orphans.connection_closed(ClientId(number), MonotonicMillis(0));
         }
         run(&mut orphans, 200);
-        orphans.came_back(Rc::from(&b"slow"[..]), MonotonicMillis(900));
-        assert!(orphans.spare(b"slow", MonotonicMillis(1_200)));
-        assert!(!orphans.spare(b"dead", MonotonicMillis(1_200)));
+        orphans.record_reconnect(Rc::from(&b"slow"[..]), MonotonicMillis(900));
+        assert!(orphans.postpone_drop(b"slow", MonotonicMillis(1_200)));
+        assert!(!orphans.postpone_drop(b"dead", MonotonicMillis(1_200)));
         assert_eq!(run(&mut orphans, 1_200), [vec![], vec![2]]);
         assert_eq!(orphans.next_due(), Some(MonotonicMillis(1_900)));
-        assert!(!orphans.spare(b"slow", MonotonicMillis(1_900)));
+        assert!(!orphans.postpone_drop(b"slow", MonotonicMillis(1_900)));
         assert_eq!(run(&mut orphans, 1_900), [vec![], vec![1]]);
     }
 
@@ -194,7 +200,9 @@ mod tests {
         for (pause, end) in [(None, 1_200), (Some(1_100), 4_100)] {
             let mut orphans = Orphans::default();
             for (client, ticket) in [(1, 0), (1, 3), (2, 1), (3, 2)] {
-                orphans.places.insert((ClientId(client), Ticket(ticket)));
+                orphans
+                    .tickets_by_client
+                    .insert((ClientId(client), Ticket(ticket)));
             }
             for client in [1, 2, 4] {
                 orphans.connection_closed(ClientId(client), MonotonicMillis(0));
@@ -202,7 +210,7 @@ mod tests {
             assert!(run(&mut orphans, 199).concat().is_empty());
             assert_eq!(run(&mut orphans, 200), [vec![0, 3, 1], vec![]]);
             if let Some(pause) = pause {
-                orphans.writes_paused(MonotonicMillis(pause));
+                orphans.extend_grace_for_pause(MonotonicMillis(pause));
             }
             assert_eq!(orphans.next_due(), Some(MonotonicMillis(end)));
             assert!(run(&mut orphans, end - 1).concat().is_empty());

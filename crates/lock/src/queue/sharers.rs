@@ -14,21 +14,22 @@ pub(crate) struct WaitingSharers {
     /// May include owners that have since released their share or stopped waiting.
     pub(crate) owners: Vec<OwnerBuf>,
     /// The first ticket that has not been scanned yet.
-    pub(crate) next: Ticket,
+    pub(crate) next_ticket: Ticket,
 }
 
 /// A cache entry, with the values that show whether it is still valid.
 #[derive(Debug)]
-pub(super) struct Note {
+pub(super) struct CachedSharers {
     sharers: WaitingSharers,
     /// The lock's highest token when this entry was cached. A new holder raises the token, which invalidates the entry.
-    highest: Option<Token>,
-    /// The value of `WaitTable::returns`, which counts the waiters that rejoined a queue, when this entry was cached.
+    highest_token: Option<Token>,
+    /// The value of `WaitTable::rejoin_count`, which counts the waiters that rejoined a queue, when this entry was
+    /// cached.
     ///
     /// The entry is normally updated by scanning only the waiters with newer tickets (arrival numbers). A waiter that
     /// rejoins keeps its old ticket, so that scan would miss it. The entry is therefore discarded if the count has
     /// changed.
-    returns: u64,
+    rejoin_count: u64,
 }
 
 impl<C: Client> WaitTable<C> {
@@ -37,34 +38,38 @@ impl<C: Client> WaitTable<C> {
     pub(crate) fn take_sharers(&self, name: &LockName, highest: Option<Token>) -> WaitingSharers {
         let note = self
             .queue(name.as_lock())
-            .and_then(|queue| queue.sharers.take());
+            .and_then(|queue| queue.sharers_cache.take());
         match note {
-            Some(note) if note.highest == highest && note.returns == self.returns => note.sharers,
+            Some(note)
+                if note.highest_token == highest && note.rejoin_count == self.rejoin_count =>
+            {
+                note.sharers
+            }
             _ => WaitingSharers {
                 owners: Vec::new(),
-                next: Ticket::FIRST,
+                next_ticket: Ticket::FIRST,
             },
         }
     }
 
     /// Caches `sharers` for the next deadlock search. Does nothing if the lock has no queue.
-    pub(crate) fn note_sharers(
+    pub(crate) fn cache_sharers(
         &self,
         name: &LockName,
         highest: Option<Token>,
         sharers: WaitingSharers,
     ) {
         if let Some(queue) = self.queue(name.as_lock()) {
-            queue.sharers.replace(Some(Box::new(Note {
+            queue.sharers_cache.replace(Some(Box::new(CachedSharers {
                 sharers,
-                highest,
-                returns: self.returns,
+                highest_token: highest,
+                rejoin_count: self.rejoin_count,
             })));
         }
     }
 
     /// The ticket for the next waiter that joins at the end of a queue.
-    pub(crate) fn end(&self) -> Ticket {
+    pub(crate) fn end_ticket(&self) -> Ticket {
         Ticket(self.next_ticket)
     }
 

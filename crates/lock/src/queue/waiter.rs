@@ -8,7 +8,7 @@ use crate::quiet::MaxTtl;
 use crate::record::{OwnerBuf, RequestIdBuf};
 use crate::rules::{Acquire, Mode, Requester};
 use crate::time::MonotonicMillis;
-use crate::unclaimed::Rank;
+use crate::unclaimed::QueueRank;
 use crate::users::User;
 use crate::watchdog::ClientId;
 use std::fmt::Debug;
@@ -24,9 +24,9 @@ impl Ticket {
     pub(crate) const FIRST: Self = Self(0);
     pub(crate) const LAST: Self = Self(u64::MAX);
 
-    pub(crate) fn rank(self, since: MonotonicMillis) -> Rank {
-        Rank {
-            number: self.0,
+    pub(crate) fn rank(self, since: MonotonicMillis) -> QueueRank {
+        QueueRank {
+            arrival_number: self.0,
             since,
         }
     }
@@ -49,49 +49,55 @@ pub enum WaitState<C> {
     /// `BLOCK` without `QUEUE`: the client is blocked until this deadline, or indefinitely for `None`.
     Blocked(C, Option<MonotonicMillis>),
     /// `QUEUE`: the place is kept as long as the client retries periodically.
-    Kept(Kept<C>),
+    Queued(QueuedWait<C>),
 }
 
 /// The state of a `QUEUE` waiter. Its place in the queue is tied to its request id, so it can outlive the connection.
 #[derive(Debug)]
-pub struct Kept<C> {
+pub struct QueuedWait<C> {
     /// The keep time, which is the argument of `QUEUE`: how long after each reply the request stays queued without a
     /// retry.
     pub keep_ms: u64,
-    /// When the request leaves the queue unless it is retried. Ignored while a client is blocked on it (`poll` is set).
-    pub until: MonotonicMillis,
+    /// When the request leaves the queue unless it is retried. Ignored while a client is blocked on it
+    /// (`blocked_client` is set).
+    pub expires_at: MonotonicMillis,
     /// The `NOTIFY` channel.
     pub channel: Option<Rc<[u8]>>,
     /// For `QUEUE` with `BLOCK`: the blocked client and its deadline.
-    pub poll: Option<(C, MonotonicMillis)>,
+    pub blocked_client: Option<(C, MonotonicMillis)>,
 }
 
 impl<C> WaitState<C> {
     /// When the wait next times out, if ever.
-    pub(super) fn ends(&self) -> Option<MonotonicMillis> {
+    pub(super) fn next_timeout(&self) -> Option<MonotonicMillis> {
         match self {
             Self::Blocked(_, until) => *until,
-            Self::Kept(kept) => Some(kept.poll.as_ref().map_or(kept.until, |(_, until)| *until)),
+            Self::Queued(kept) => Some(
+                kept.blocked_client
+                    .as_ref()
+                    .map_or(kept.expires_at, |(_, until)| *until),
+            ),
         }
     }
 
     /// Whether this is a `QUEUE` waiter that has expired because its client did not retry in time. The timer may remove
     /// it slightly later.
     pub(crate) fn is_abandoned(&self, now: MonotonicMillis) -> bool {
-        self.unattended().is_some_and(|kept| kept.until <= now)
+        self.between_retries()
+            .is_some_and(|kept| kept.expires_at <= now)
     }
 
     /// Returns this waiter's state if it is a `QUEUE` request between retries, with no client blocked on it.
-    pub(crate) fn unattended(&self) -> Option<&Kept<C>> {
+    pub(crate) fn between_retries(&self) -> Option<&QueuedWait<C>> {
         match self {
-            Self::Kept(kept) if kept.poll.is_none() => Some(kept),
+            Self::Queued(kept) if kept.blocked_client.is_none() => Some(kept),
             _ => None,
         }
     }
 
     /// The `NOTIFY` channel, if its name opts in to [grant messages](crate::announcements).
     pub(crate) fn grant_channel(&self) -> Option<&Rc<[u8]>> {
-        let Self::Kept(kept) = self else {
+        let Self::Queued(kept) = self else {
             return None;
         };
         kept.channel
@@ -103,7 +109,7 @@ impl<C> WaitState<C> {
     pub(crate) fn into_client(self) -> Option<C> {
         match self {
             Self::Blocked(client, _) => Some(client),
-            Self::Kept(kept) => kept.poll.map(|(client, _)| client),
+            Self::Queued(kept) => kept.blocked_client.map(|(client, _)| client),
         }
     }
 
@@ -111,7 +117,7 @@ impl<C> WaitState<C> {
     pub(super) fn client(&self) -> Option<&C> {
         match self {
             Self::Blocked(client, _) => Some(client),
-            Self::Kept(kept) => kept.poll.as_ref().map(|(client, _)| client),
+            Self::Queued(kept) => kept.blocked_client.as_ref().map(|(client, _)| client),
         }
     }
 }
@@ -130,12 +136,12 @@ pub struct Obstacle {
 pub struct Waiter<C> {
     pub owner: OwnerBuf,
     pub ttl: Ttl,
-    pub request: Option<RequestIdBuf>,
+    pub request_id: Option<RequestIdBuf>,
     pub mode: Mode,
     /// The number of locks in the request.
-    pub places: usize,
+    pub lock_count: usize,
     /// Whether the watchdog is to renew the lease once it is granted.
-    pub watch: bool,
+    pub wants_watchdog: bool,
     /// The connection that sent the request. A retry from another connection updates it.
     pub client_id: ClientId,
     /// The ACL user that sent the request.
@@ -164,8 +170,8 @@ impl<C> Waiter<C> {
     ///
     /// The client must have opted in, and must not be blocked. Its TTL must be at most `MAX_TTL_PER_KEEP` times
     /// `keep_ms`. A client that missed an earlier grant is excluded, since it may not be receiving messages.
-    pub(crate) fn announces_on(&self) -> Option<&Rc<[u8]>> {
-        let keep_ms = self.wait_state.unattended()?.keep_ms;
+    pub(crate) fn announcement_channel(&self) -> Option<&Rc<[u8]>> {
+        let keep_ms = self.wait_state.between_retries()?.keep_ms;
         if self.has_missed_grant || self.ttl.millis() > keep_ms.saturating_mul(MAX_TTL_PER_KEEP) {
             return None;
         }
@@ -177,10 +183,12 @@ impl<C> Waiter<C> {
     /// A client that is blocked, or will be sent a grant message, gets the requested TTL. Any other client must retry
     /// to collect the grant, and may have died. So it gets a [provisional lease](crate::unclaimed), whose TTL is at
     /// most the time left for that retry.
-    pub fn granted(&self, now: MonotonicMillis, max_ttl: MaxTtl) -> Acquire<'_> {
-        let ttl = self.wait_state.unattended().map_or(self.ttl, |kept| {
-            let left = kept.until.0.saturating_sub(now.0);
-            let ms = self.announces_on().map_or(left, |_| self.ttl.millis());
+    pub fn as_acquire_granted_at(&self, now: MonotonicMillis, max_ttl: MaxTtl) -> Acquire<'_> {
+        let ttl = self.wait_state.between_retries().map_or(self.ttl, |kept| {
+            let left = kept.expires_at.0.saturating_sub(now.0);
+            let ms = self
+                .announcement_channel()
+                .map_or(left, |_| self.ttl.millis());
             max_ttl.clamp(Ttl::clamped(ms))
         });
         Acquire {
@@ -194,9 +202,9 @@ impl<C> Waiter<C> {
         Acquire {
             owner: self.owner.as_owner(),
             ttl: self.ttl,
-            request: self.request.as_ref().map(RequestIdBuf::as_request),
+            request_id: self.request_id.as_ref().map(RequestIdBuf::as_request),
             mode: self.mode,
-            granted: None,
+            earlier_token: None,
         }
     }
 }
@@ -204,7 +212,7 @@ impl<C> Waiter<C> {
 /// Limits on the number of waiters for single-server locks. For `total` and `per_user`, a multi-key request counts once
 /// per lock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Limits {
+pub struct WaitLimits {
     /// `lock.max-waiters`: the limit for the whole server.
     pub total: u64,
     /// `lock.max-waiters-per-key`: the limit for one lock.

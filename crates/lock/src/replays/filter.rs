@@ -5,16 +5,16 @@
 
 /// A Bloom filter that sets up to four bits per fingerprint, all in the same word.
 #[derive(Debug)]
-pub(super) struct Filter(Box<[u64]>);
+pub(super) struct BloomFilter(Box<[u64]>);
 
-impl Filter {
+impl BloomFilter {
     /// Creates an empty filter of size `bytes`, which must be a power of two and at least 8.
     pub(super) fn new(bytes: usize) -> Self {
         Self(vec![0; bytes / size_of::<u64>()].into())
     }
 
     pub(super) fn insert(&mut self, fingerprint: u64) {
-        let (word, bits) = self.locate(fingerprint);
+        let (word, bits) = self.word_and_mask(fingerprint);
         if let Some(word) = self.0.get_mut(word) {
             *word |= bits;
         }
@@ -22,11 +22,11 @@ impl Filter {
 
     /// Whether the fingerprint may have been inserted. There are false positives, but no false negatives.
     pub(super) fn may_contain(&self, fingerprint: u64) -> bool {
-        let (word, bits) = self.locate(fingerprint);
+        let (word, bits) = self.word_and_mask(fingerprint);
         self.0.get(word).is_some_and(|word| word & bits == bits)
     }
 
-    fn locate(&self, fingerprint: u64) -> (usize, u64) {
+    fn word_and_mask(&self, fingerprint: u64) -> (usize, u64) {
         let bit = |number: u32| 1 << (fingerprint >> (6 * number) & 63);
         let word = (fingerprint >> 32) as usize & (self.0.len() - 1);
         (word, bit(0) | bit(1) | bit(2) | bit(3))
@@ -44,7 +44,7 @@ mod tests {
         const SLOTS: usize = 1 << 14;
         let fingerprints = || (0_u64..).map(|number| FixedState::with_seed(1).hash_one(number));
         let full = SLOTS / 8 * 7;
-        let mut filter = Filter::new(SLOTS);
+        let mut filter = BloomFilter::new(SLOTS);
         fingerprints()
             .take(full)
             .for_each(|each| filter.insert(each));

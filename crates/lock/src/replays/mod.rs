@@ -10,7 +10,7 @@
 //! fingerprints collide, and each has at least 62 bits.
 //!
 //! Entries are grouped by age into segments. At the memory limit the oldest segment is dropped early, which lowers
-//! [`Replays::window_ms`].
+//! [`ReplayCache::window_ms`].
 
 mod filter;
 mod segment;
@@ -18,10 +18,10 @@ mod segment;
 use super::fence::Token;
 use super::name::Lock;
 use super::record::{Owner, RequestId};
-use super::rules::Done;
+use super::rules::HoldUpdate;
 use super::time::MonotonicMillis;
 use foldhash::quality::RandomState;
-use segment::{Entry, KIND_BITS, Kind, SLOT_BYTES, Segment};
+use segment::{Entry, EntryKind, KIND_BITS, SLOT_BYTES, Segment};
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, Hash};
 
@@ -41,23 +41,23 @@ const MIN_SLOTS: usize = 1 << 8;
 const MAX_SLOTS: usize = 1 << 19;
 const _: () = assert!(MAX_SLOTS <= segment::POSITIONS);
 
-/// The lower bound on `Replays::max_bytes`. A smaller limit is treated as this value.
+/// The lower bound on `ReplayCache::max_bytes`. A smaller limit is treated as this value.
 const MIN_BYTES: usize = 64 << 10;
 
 /// The result of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Recorded {
+pub(crate) enum RecordedResult {
     /// An acquire was granted under this token.
     Acquire(Token),
     /// The reply to a release.
-    Release(Done),
+    Release(HoldUpdate),
     /// The acquire was withdrawn, or its lock has been released.
     End,
 }
 
 /// Identifies a remembered request among those with the same lock and owner.
 #[derive(Clone, Copy, Hash)]
-pub(crate) enum Subject<'a> {
+pub(crate) enum RequestKey<'a> {
     Acquire(RequestId<'a>),
     Release(RequestId<'a>),
     /// Marks that the hold with this token was released by a request with both `TOKEN` and `REQID`.
@@ -66,17 +66,17 @@ pub(crate) enum Subject<'a> {
 
 /// A cache of recent results, bounded by age and memory.
 #[derive(Debug, Default)]
-pub struct Replays {
+pub struct ReplayCache {
     /// The memory limit. A value below `MIN_BYTES` is treated as `MIN_BYTES`.
     pub max_bytes: usize,
     hasher: RandomState,
     /// The remembered requests, grouped by age, with the newest segment first.
     segments: VecDeque<Segment>,
     /// The time of the newest entry that was dropped.
-    forgotten: Option<MonotonicMillis>,
+    newest_dropped_at: Option<MonotonicMillis>,
 }
 
-impl Replays {
+impl ReplayCache {
     /// The memory in use.
     pub fn bytes(&self) -> usize {
         self.segments.iter().map(|segment| segment.bytes).sum()
@@ -84,28 +84,30 @@ impl Replays {
 
     /// How far back, in milliseconds, all requests are still remembered. At most `KEPT_MS`.
     pub fn window_ms(&self, now: MonotonicMillis) -> u64 {
-        self.forgotten
+        self.newest_dropped_at
             .map_or(KEPT_MS, |at| now.0.saturating_sub(at.0).min(KEPT_MS))
     }
 
-    /// The recorded result of an earlier acquire with the same request id, or `Recorded::End` if its hold is known to
-    /// have been released since.
-    pub(crate) fn acquire(
+    /// The recorded result of an earlier acquire with the same request id, or `RecordedResult::End` if its hold is
+    /// known to have been released since.
+    pub(crate) fn find_acquire(
         &self,
         lock: Lock<'_>,
         owner: Owner<'_>,
         request: RequestId<'_>,
-    ) -> Option<Recorded> {
-        match self.find(lock, owner, Subject::Acquire(request))? {
-            Recorded::Acquire(token) if self.has_ended(lock, owner, token) => Some(Recorded::End),
+    ) -> Option<RecordedResult> {
+        match self.find(lock, owner, RequestKey::Acquire(request))? {
+            RecordedResult::Acquire(token) if self.has_ended(lock, owner, token) => {
+                Some(RecordedResult::End)
+            }
             recorded => Some(recorded),
         }
     }
 
     /// Whether the cache remembers that `owner` has released the hold with this token.
     pub(crate) fn has_ended(&self, lock: Lock<'_>, owner: Owner<'_>, token: Token) -> bool {
-        self.by_hold(self.salt(lock, owner) ^ token.get())
-            .is_some_and(|entry| entry.kind() == Kind::Released)
+        self.find_by_hold(self.lock_and_owner_hash(lock, owner) ^ token.get())
+            .is_some_and(|entry| entry.kind() == EntryKind::Released)
     }
 
     /// Whether the hold with this token is known to have been released by a request that did not give both `TOKEN` and
@@ -122,7 +124,7 @@ impl Replays {
     ) -> bool {
         self.has_ended(lock, owner, token)
             && self
-                .find(lock, owner, Subject::ReleaseWithId(token))
+                .find(lock, owner, RequestKey::ReleaseWithId(token))
                 .is_none()
     }
 
@@ -131,50 +133,56 @@ impl Replays {
         &self,
         lock: Lock<'_>,
         owner: Owner<'_>,
-        subject: Subject<'_>,
-    ) -> Option<Recorded> {
-        let salt = self.salt(lock, owner);
+        subject: RequestKey<'_>,
+    ) -> Option<RecordedResult> {
+        let salt = self.lock_and_owner_hash(lock, owner);
         let request = self.hasher.hash_one((salt, subject));
         // Use `count` instead of `any`: without an early exit there is no branch to mispredict, so the CPU can load the
         // Bloom filters of all segments in parallel.
         let candidates = self
             .segments
             .iter()
-            .filter(|segment| segment.may_have(request));
+            .filter(|segment| segment.may_contain(request));
         if candidates.count() == 0 {
             return None;
         }
         let entry = self
             .segments
             .iter()
-            .find_map(|segment| segment.by_request(request))?;
+            .find_map(|segment| segment.find_by_request(request))?;
         // Values are stored combined with `salt` by XOR. If a hash collision found the entry of another lock or owner,
         // decoding it with this salt almost always gives an invalid value, which is rejected below.
         let value = entry.value() ^ salt;
         match entry.kind() {
-            Kind::Granted | Kind::Released => Token::new(value).map(Recorded::Acquire),
-            Kind::GaveUp => (value == 0).then_some(Recorded::End),
-            Kind::Replied => [Done::Yes, Done::NotYours, Done::NoLock]
-                .into_iter()
-                .find(|done| value_of(*done) == value)
-                .map(Recorded::Release),
+            EntryKind::Granted | EntryKind::Released => {
+                Token::new(value).map(RecordedResult::Acquire)
+            }
+            EntryKind::GaveUp => (value == 0).then_some(RecordedResult::End),
+            EntryKind::Replied => [
+                HoldUpdate::Applied,
+                HoldUpdate::NotYours,
+                HoldUpdate::NoLock,
+            ]
+            .into_iter()
+            .find(|done| value_of(*done) == value)
+            .map(RecordedResult::Release),
         }
     }
 
     /// Remembers the result of a request.
-    pub(crate) fn note(
+    pub(crate) fn remember(
         &mut self,
         lock: Lock<'_>,
         owner: Owner<'_>,
-        subject: Subject<'_>,
-        recorded: Recorded,
+        subject: RequestKey<'_>,
+        recorded: RecordedResult,
         now: MonotonicMillis,
     ) {
-        let salt = self.salt(lock, owner);
+        let salt = self.lock_and_owner_hash(lock, owner);
         let (kind, value) = match recorded {
-            Recorded::Acquire(token) => (Kind::Granted, token.get()),
-            Recorded::Release(done) => (Kind::Replied, value_of(done)),
-            Recorded::End => (Kind::GaveUp, 0),
+            RecordedResult::Acquire(token) => (EntryKind::Granted, token.get()),
+            RecordedResult::Release(done) => (EntryKind::Replied, value_of(done)),
+            RecordedResult::End => (EntryKind::GaveUp, 0),
         };
         let request = self.hasher.hash_one((salt, subject));
         self.push(Entry::new(request, kind, value ^ salt), now);
@@ -188,32 +196,34 @@ impl Replays {
         id: RequestId<'_>,
         now: MonotonicMillis,
     ) {
-        let salt = self.salt(lock, owner);
-        let request = self.hasher.hash_one((salt, Subject::Acquire(id)));
+        let salt = self.lock_and_owner_hash(lock, owner);
+        let request = self.hasher.hash_one((salt, RequestKey::Acquire(id)));
         // A segment cannot remove an entry, so add a tombstone. `find` returns `None` for a `GaveUp` entry with a
         // nonzero value.
-        self.push(Entry::new(request, Kind::GaveUp, 1 ^ salt), now);
+        self.push(Entry::new(request, EntryKind::GaveUp, 1 ^ salt), now);
     }
 
     /// Remembers that `owner` has released the hold with this token.
-    pub(crate) fn note_ended(
+    pub(crate) fn remember_released(
         &mut self,
         lock: Lock<'_>,
         owner: Owner<'_>,
         token: Token,
         now: MonotonicMillis,
     ) {
-        let hold = self.salt(lock, owner) ^ token.get();
+        let hold = self.lock_and_owner_hash(lock, owner) ^ token.get();
         if self
-            .writable(now)
-            .is_some_and(|segment| segment.release(hold))
+            .writable_segment(now)
+            .is_some_and(|segment| segment.mark_released(hold))
         {
             return;
         }
         // The current segment has no entry for this hold, so add one. If an older segment has the acquire's entry, copy
         // its request fingerprint, so that retries of the acquire are still recognised after that segment expires.
-        let request = self.by_hold(hold).map_or(hold, |entry| entry.request);
-        self.push(Entry::new(request, Kind::Released, hold), now);
+        let request = self
+            .find_by_hold(hold)
+            .map_or(hold, |entry| entry.fingerprint);
+        self.push(Entry::new(request, EntryKind::Released, hold), now);
     }
 
     /// Frees memory that is no longer needed, or over the limit. Call it from time to time.
@@ -222,24 +232,24 @@ impl Replays {
     }
 
     /// A 62-bit fingerprint of a lock and an owner. Stored values are combined with it by XOR.
-    fn salt(&self, lock: Lock<'_>, owner: Owner<'_>) -> u64 {
+    fn lock_and_owner_hash(&self, lock: Lock<'_>, owner: Owner<'_>) -> u64 {
         self.hasher.hash_one((lock.db, lock.key, owner.bytes())) >> KIND_BITS
     }
 
-    fn by_hold(&self, hold: u64) -> Option<Entry> {
+    fn find_by_hold(&self, hold: u64) -> Option<Entry> {
         self.segments
             .iter()
-            .find_map(|segment| segment.by_hold(hold))
+            .find_map(|segment| segment.find_by_hold(hold))
     }
 
     fn push(&mut self, entry: Entry, now: MonotonicMillis) {
-        if let Some(segment) = self.writable(now) {
+        if let Some(segment) = self.writable_segment(now) {
             segment.push(entry);
         }
     }
 
     /// Returns the segment to write to. Starts a new one if needed, sized by the previous segment's traffic.
-    fn writable(&mut self, now: MonotonicMillis) -> Option<&mut Segment> {
+    fn writable_segment(&mut self, now: MonotonicMillis) -> Option<&mut Segment> {
         let wanted = match self.segments.front() {
             None => Some(0),
             Some(last) if last.is_full() => Some(last.len() * 4),
@@ -248,7 +258,7 @@ impl Replays {
             }
         };
         if let Some(wanted) = wanted {
-            let allowed = 1 << (self.limit() / MIN_SEGMENTS / SLOT_BYTES).ilog2();
+            let allowed = 1 << (self.byte_limit() / MIN_SEGMENTS / SLOT_BYTES).ilog2();
             let slots = wanted
                 .next_power_of_two()
                 .min(allowed)
@@ -264,19 +274,19 @@ impl Replays {
     fn make_room(&mut self, bytes: usize, now: MonotonicMillis) {
         while let Some(oldest) = self.segments.back()
             && (now.0.saturating_sub(oldest.last_write.0) > KEPT_MS
-                || self.bytes() + bytes > self.limit())
+                || self.bytes() + bytes > self.byte_limit())
         {
-            self.forgotten = Some(oldest.last_write);
+            self.newest_dropped_at = Some(oldest.last_write);
             self.segments.pop_back();
         }
     }
 
-    fn limit(&self) -> usize {
+    fn byte_limit(&self) -> usize {
         self.max_bytes.max(MIN_BYTES)
     }
 }
 
-fn value_of(done: Done) -> u64 {
+fn value_of(done: HoldUpdate) -> u64 {
     (done as i8).cast_unsigned().into()
 }
 
@@ -300,37 +310,40 @@ mod tests {
 
     #[test]
     fn acquire_is_recorded_as_ended_once_its_hold_ends() {
-        let mut replays = Replays::default();
+        let mut replays = ReplayCache::default();
         let now = MonotonicMillis(1_000);
-        let recorded = Recorded::Acquire(token(7));
-        replays.note(LOCK, owner(), Subject::Acquire(id(b"r")), recorded, now);
-        assert_eq!(replays.acquire(LOCK, owner(), id(b"r")), Some(recorded));
-        assert_eq!(replays.acquire(LOCK, owner(), id(b"s")), None);
-        let release = Subject::Release(id(b"r"));
+        let recorded = RecordedResult::Acquire(token(7));
+        replays.remember(LOCK, owner(), RequestKey::Acquire(id(b"r")), recorded, now);
+        assert_eq!(
+            replays.find_acquire(LOCK, owner(), id(b"r")),
+            Some(recorded)
+        );
+        assert_eq!(replays.find_acquire(LOCK, owner(), id(b"s")), None);
+        let release = RequestKey::Release(id(b"r"));
         assert_eq!(replays.find(LOCK, owner(), release), None);
         let elsewhere = Lock { db: 1, ..LOCK };
-        assert_eq!(replays.acquire(elsewhere, owner(), id(b"r")), None);
-        replays.note_ended(LOCK, owner(), token(7), now);
+        assert_eq!(replays.find_acquire(elsewhere, owner(), id(b"r")), None);
+        replays.remember_released(LOCK, owner(), token(7), now);
         assert!(replays.has_ended(LOCK, owner(), token(7)));
         assert!(!replays.has_ended(LOCK, owner(), token(8)));
         assert_eq!(
-            replays.acquire(LOCK, owner(), id(b"r")),
-            Some(Recorded::End)
+            replays.find_acquire(LOCK, owner(), id(b"r")),
+            Some(RecordedResult::End)
         );
     }
 
     #[test]
     fn request_is_remembered_for_30_seconds_and_freed_later() {
-        let mut replays = Replays::default();
+        let mut replays = ReplayCache::default();
         for number in 0..200_u64 {
             let now = MonotonicMillis(number * 1_000);
-            let recorded = Recorded::Release(Done::Yes);
+            let recorded = RecordedResult::Release(HoldUpdate::Applied);
             let bytes = number.to_be_bytes();
-            let release = Subject::Release(id(&bytes));
-            replays.note(LOCK, owner(), release, recorded, now);
+            let release = RequestKey::Release(id(&bytes));
+            replays.remember(LOCK, owner(), release, recorded, now);
             for recent in number.saturating_sub(30)..=number {
                 let bytes = recent.to_be_bytes();
-                let release = Subject::Release(id(&bytes));
+                let release = RequestKey::Release(id(&bytes));
                 let found = replays.find(LOCK, owner(), release);
                 assert_eq!(found, Some(recorded), "{recent} at {number}");
             }
@@ -343,42 +356,50 @@ mod tests {
     #[test]
     fn cache_forgets_the_oldest_requests_to_stay_within_max_bytes() {
         const LOCKS: u64 = 40_000;
-        let mut replays = Replays {
+        let mut replays = ReplayCache {
             max_bytes: 256 << 10,
-            ..Replays::default()
+            ..ReplayCache::default()
         };
         for number in 1..=LOCKS {
             let (bytes, now) = (number.to_be_bytes(), MonotonicMillis(number));
-            let recorded = Recorded::Acquire(token(number));
-            replays.note(LOCK, owner(), Subject::Acquire(id(&bytes)), recorded, now);
-            replays.note_ended(LOCK, owner(), token(number), now);
+            let recorded = RecordedResult::Acquire(token(number));
+            replays.remember(
+                LOCK,
+                owner(),
+                RequestKey::Acquire(id(&bytes)),
+                recorded,
+                now,
+            );
+            replays.remember_released(LOCK, owner(), token(number), now);
             assert!(replays.bytes() <= replays.max_bytes);
         }
         // The loop acquired and released one lock per millisecond, so `window`, in milliseconds, is also the number of
         // locks still remembered. The lower bound checks that each takes at most 36 bytes of the 256 KiB limit.
         let window = replays.window_ms(MonotonicMillis(LOCKS));
         assert!(((256 << 10) / 36..KEPT_MS).contains(&window), "{window}");
-        let copy = |number: u64| replays.acquire(LOCK, owner(), id(&number.to_be_bytes()));
-        assert!((LOCKS - window + 1..=LOCKS).all(|number| copy(number) == Some(Recorded::End)));
+        let copy = |number: u64| replays.find_acquire(LOCK, owner(), id(&number.to_be_bytes()));
+        assert!(
+            (LOCKS - window + 1..=LOCKS).all(|number| copy(number) == Some(RecordedResult::End))
+        );
         assert_eq!(copy(LOCKS - window - 1), None);
     }
 
     #[test]
     fn acquire_is_remembered_for_30_seconds_after_its_release() {
-        let mut replays = Replays::default();
-        let recorded = Recorded::Acquire(token(7));
-        replays.note(
+        let mut replays = ReplayCache::default();
+        let recorded = RecordedResult::Acquire(token(7));
+        replays.remember(
             LOCK,
             owner(),
-            Subject::Acquire(id(b"r")),
+            RequestKey::Acquire(id(b"r")),
             recorded,
             MonotonicMillis(0),
         );
-        replays.note_ended(LOCK, owner(), token(7), MonotonicMillis(20_000));
+        replays.remember_released(LOCK, owner(), token(7), MonotonicMillis(20_000));
         replays.reclaim_memory(MonotonicMillis(50_000));
         assert_eq!(
-            replays.acquire(LOCK, owner(), id(b"r")),
-            Some(Recorded::End)
+            replays.find_acquire(LOCK, owner(), id(b"r")),
+            Some(RecordedResult::End)
         );
     }
 }

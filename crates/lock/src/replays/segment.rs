@@ -2,13 +2,13 @@
 //!
 //! A segment is allocated once and dropped whole, so it never rehashes and its size is known.
 
-use super::filter::Filter;
+use super::filter::BloomFilter;
 use crate::time::MonotonicMillis;
 use hashbrown::HashTable;
 
 /// The outcome of a remembered request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum EntryKind {
     Granted,
     /// An acquire that was granted, and has since been released.
     Released,
@@ -22,31 +22,34 @@ pub(super) enum Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     /// The request's hash (fingerprint). A `Released` entry whose acquire is unknown uses the hold's hash instead.
-    pub(super) request: u64,
-    /// The entry's value in the high bits, and its `Kind` in the low `KIND_BITS` bits.
+    pub(super) fingerprint: u64,
+    /// The entry's value in the high bits, and its `EntryKind` in the low `KIND_BITS` bits.
     packed: u64,
 }
 
-/// The number of low bits of `Entry::packed` that store the [`Kind`].
+/// The number of low bits of `Entry::packed` that store the [`EntryKind`].
 pub(super) const KIND_BITS: u32 = 2;
 
 impl Entry {
-    pub(super) fn new(request: u64, kind: Kind, value: u64) -> Self {
+    pub(super) fn new(request: u64, kind: EntryKind, value: u64) -> Self {
         let packed = value << KIND_BITS | kind as u64;
-        Self { request, packed }
+        Self {
+            fingerprint: request,
+            packed,
+        }
     }
 
-    pub(super) fn kind(self) -> Kind {
+    pub(super) fn kind(self) -> EntryKind {
         match self.packed % (1 << KIND_BITS) {
-            0 => Kind::Granted,
-            1 => Kind::Released,
-            2 => Kind::GaveUp,
-            _ => Kind::Replied,
+            0 => EntryKind::Granted,
+            1 => EntryKind::Released,
+            2 => EntryKind::GaveUp,
+            _ => EntryKind::Replied,
         }
     }
 
     /// The request's result, such as a token, combined by XOR with the hash of its lock and owner. For a grant,
-    /// this value is also the key in the `holds` index.
+    /// this value is also the key in the `hold_index` index.
     pub(super) fn value(self) -> u64 {
         self.packed >> KIND_BITS
     }
@@ -84,15 +87,19 @@ impl Index {
                 .get(at.get())
                 .is_some_and(|entry| key_of(*entry) == key)
         };
-        self.0.find(spread(key), is_match).map(|at| at.get())
+        self.0.find(spread_bits(key), is_match).map(|at| at.get())
     }
 
     /// Indexes the entry at `position`, replacing any earlier entry with the same key.
-    fn point_to(&mut self, entries: &[Entry], position: Position, key_of: impl Fn(Entry) -> u64) {
+    fn insert(&mut self, entries: &[Entry], position: Position, key_of: impl Fn(Entry) -> u64) {
         let key_at = |at: &Position| entries.get(at.get()).map_or(0, |entry| key_of(*entry));
         let key = key_at(&position);
         self.0
-            .entry(spread(key), |at| key_at(at) == key, |at| spread(key_at(at)))
+            .entry(
+                spread_bits(key),
+                |at| key_at(at) == key,
+                |at| spread_bits(key_at(at)),
+            )
             .insert(position);
     }
 }
@@ -100,7 +107,7 @@ impl Index {
 /// Turns an index key into a hash, by spreading its low bits into the high ones. The keys for the holds of one lock and
 /// owner differ only in their low bits. The hash table also compares the high bits, so unmixed keys would cause many
 /// false matches.
-fn spread(key: u64) -> u64 {
+fn spread_bits(key: u64) -> u64 {
     key.wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
@@ -113,9 +120,9 @@ pub(super) const SLOT_BYTES: usize =
 #[derive(Debug)]
 pub(super) struct Segment {
     entries: Vec<Entry>,
-    filter: Filter,
-    requests: Index,
-    holds: Index,
+    filter: BloomFilter,
+    request_index: Index,
+    hold_index: Index,
     pub(super) bytes: usize,
     pub(super) first_write: MonotonicMillis,
     pub(super) last_write: MonotonicMillis,
@@ -128,9 +135,9 @@ impl Segment {
         let capacity = slots / 8 * 7;
         Self {
             entries: Vec::with_capacity(capacity),
-            filter: Filter::new(slots),
-            requests: Index(HashTable::with_capacity(capacity)),
-            holds: Index(HashTable::with_capacity(capacity)),
+            filter: BloomFilter::new(slots),
+            request_index: Index(HashTable::with_capacity(capacity)),
+            hold_index: Index(HashTable::with_capacity(capacity)),
             bytes: slots * SLOT_BYTES,
             first_write: now,
             last_write: now,
@@ -147,48 +154,49 @@ impl Segment {
 
     /// Whether this segment may have an entry for the request, according to its Bloom filter. There are no false
     /// negatives.
-    pub(super) fn may_have(&self, request: u64) -> bool {
+    pub(super) fn may_contain(&self, request: u64) -> bool {
         self.filter.may_contain(request)
     }
 
     /// The latest entry of a request.
-    pub(super) fn by_request(&self, request: u64) -> Option<Entry> {
-        if !self.may_have(request) {
+    pub(super) fn find_by_request(&self, request: u64) -> Option<Entry> {
+        if !self.may_contain(request) {
             return None;
         }
         let position = self
-            .requests
-            .find(&self.entries, request, |entry| entry.request)?;
+            .request_index
+            .find(&self.entries, request, |entry| entry.fingerprint)?;
         self.entries.get(position).copied()
     }
 
     /// The latest entry for `hold`, which is a fingerprint of a lock, an owner and a token.
-    pub(super) fn by_hold(&self, hold: u64) -> Option<Entry> {
-        let position = self.holds.find(&self.entries, hold, Entry::value)?;
+    pub(super) fn find_by_hold(&self, hold: u64) -> Option<Entry> {
+        let position = self.hold_index.find(&self.entries, hold, Entry::value)?;
         self.entries.get(position).copied()
     }
 
     /// Marks a hold as released. Returns false if this segment has no entry for it.
-    pub(super) fn release(&mut self, hold: u64) -> bool {
-        let position = self.holds.find(&self.entries, hold, Entry::value);
+    pub(super) fn mark_released(&mut self, hold: u64) -> bool {
+        let position = self.hold_index.find(&self.entries, hold, Entry::value);
         let Some(entry) = position.and_then(|at| self.entries.get_mut(at)) else {
             return false;
         };
-        *entry = Entry::new(entry.request, Kind::Released, hold);
+        *entry = Entry::new(entry.fingerprint, EntryKind::Released, hold);
         true
     }
 
     /// Adds `entry`, unless it equals the latest entry for its request. The segment must not be full.
     pub(super) fn push(&mut self, entry: Entry) {
-        if self.by_request(entry.request) != Some(entry)
+        if self.find_by_request(entry.fingerprint) != Some(entry)
             && let Some(position) = Position::new(self.entries.len())
         {
             self.entries.push(entry);
-            self.filter.insert(entry.request);
-            self.requests
-                .point_to(&self.entries, position, |entry| entry.request);
-            if matches!(entry.kind(), Kind::Granted | Kind::Released) {
-                self.holds.point_to(&self.entries, position, Entry::value);
+            self.filter.insert(entry.fingerprint);
+            self.request_index
+                .insert(&self.entries, position, |entry| entry.fingerprint);
+            if matches!(entry.kind(), EntryKind::Granted | EntryKind::Released) {
+                self.hold_index
+                    .insert(&self.entries, position, Entry::value);
             }
         }
     }
@@ -201,12 +209,15 @@ mod tests {
     #[test]
     fn segment_with_over_65536_entries_finds_each_one() {
         let mut segment = Segment::new(1 << 17, MonotonicMillis(0));
-        let entry = |number: u64| Entry::new(spread(number), Kind::Granted, number);
+        let entry = |number: u64| Entry::new(spread_bits(number), EntryKind::Granted, number);
         let count = 1 << 16 | 1 << 8;
         (0..count).for_each(|number| segment.push(entry(number)));
         for number in 0..count {
-            assert_eq!(segment.by_request(spread(number)), Some(entry(number)));
-            assert_eq!(segment.by_hold(number), Some(entry(number)));
+            assert_eq!(
+                segment.find_by_request(spread_bits(number)),
+                Some(entry(number))
+            );
+            assert_eq!(segment.find_by_hold(number), Some(entry(number)));
         }
     }
 }

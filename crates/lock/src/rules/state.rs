@@ -23,9 +23,9 @@ pub enum LockState<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct Requester<'a> {
     pub owner: Owner<'a>,
-    pub request: Option<RequestId<'a>>,
+    pub request_id: Option<RequestId<'a>>,
     /// Whether the permits in use must be counted, as `LIMIT` requires.
-    pub counts: bool,
+    pub needs_permit_count: bool,
 }
 
 impl<'a> Requester<'a> {
@@ -33,8 +33,8 @@ impl<'a> Requester<'a> {
     pub fn of(owner: Owner<'a>) -> Self {
         Self {
             owner,
-            request: None,
-            counts: false,
+            request_id: None,
+            needs_permit_count: false,
         }
     }
 }
@@ -43,19 +43,19 @@ impl<'a> Requester<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shares {
     /// The requester's own share, if it has one.
-    pub own: Option<Share>,
+    pub own_share: Option<Share>,
     /// The number of permits in use. They are counted only for a request with `LIMIT`.
-    pub count: Option<usize>,
+    pub permits_in_use: Option<usize>,
     /// The earliest deadline of any unexpired share.
     pub next_expiry: Deadline,
     /// The highest token of any share, including expired shares that are still stored.
-    pub highest: Option<Token>,
+    pub highest_token: Option<Token>,
 }
 
 impl Shares {
     /// Whether `permits` more would stay within `limit`. False if the permits in use were not counted.
     pub(super) fn has_room(&self, permits: Permits, limit: NonZeroU32) -> bool {
-        self.count
+        self.permits_in_use
             .and_then(|count| u32::try_from(count).ok()?.checked_add(permits.get().into()))
             .is_some_and(|total| total <= limit.get())
     }
@@ -69,21 +69,21 @@ pub struct Share {
     pub deadline: Deadline,
     pub permits: Permits,
     /// Whether the share was granted under the requester's `REQID`, which makes the request a retry.
-    pub is_repeated: bool,
+    pub has_same_request_id: bool,
 }
 
 /// The token and deadline of one owner's hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Own {
+pub struct OwnerHold {
     /// `None` for a lock that other software wrote, or for a share whose token was lost in a manual edit.
     pub token: Option<Token>,
     /// `None` if the lock never expires.
     pub deadline: Option<Deadline>,
 }
 
-impl Own {
+impl OwnerHold {
     /// Whether `token` matches this hold. `None` matches any hold.
-    pub fn is_by(&self, token: Option<Token>) -> bool {
+    pub fn matches_token(&self, token: Option<Token>) -> bool {
         token.is_none() || token == self.token
     }
 }
@@ -94,14 +94,14 @@ impl LockState<'_> {
     }
 
     /// Returns `owner`'s hold, if it has one. The state must have been read for the same owner.
-    pub fn own(&self, owner: Owner<'_>) -> Option<Own> {
+    pub fn hold_of(&self, owner: Owner<'_>) -> Option<OwnerHold> {
         match self {
             Self::Free => None,
-            Self::Exclusive(hold) => hold.is_of(owner).then(|| Own {
+            Self::Exclusive(hold) => hold.is_held_by(owner).then(|| OwnerHold {
                 token: hold.token(),
                 deadline: hold.deadline,
             }),
-            Self::Shared(shares) => shares.own.map(|share| Own {
+            Self::Shared(shares) => shares.own_share.map(|share| OwnerHold {
                 token: share.token,
                 deadline: Some(share.deadline),
             }),
@@ -111,7 +111,10 @@ impl LockState<'_> {
     /// The permits of the requester's share, or one if it has no share.
     pub fn own_permits(&self) -> Permits {
         match self {
-            Self::Shared(Shares { own: Some(own), .. }) => own.permits,
+            Self::Shared(Shares {
+                own_share: Some(own),
+                ..
+            }) => own.permits,
             _ => Permits::ONE,
         }
     }
@@ -121,13 +124,13 @@ impl LockState<'_> {
         match self {
             Self::Free => None,
             Self::Exclusive(hold) => hold.token(),
-            Self::Shared(shares) => shares.highest,
+            Self::Shared(shares) => shares.highest_token,
         }
     }
 
     /// Whether the lock may have been acquired with a `REQID`. Always true for a shared lock, because [`Shares`] does
     /// not include the holders' request ids.
-    pub fn may_have_request(&self) -> bool {
+    pub fn may_have_request_id(&self) -> bool {
         match self {
             Self::Free => false,
             Self::Exclusive(hold) => matches!(
@@ -157,7 +160,7 @@ pub struct Hold<'a> {
     /// The holder's name. It can have any length if other software wrote the lock.
     pub owner: Cow<'a, [u8]>,
     /// The hold count, at least 1.
-    pub holds: u64,
+    pub hold_count: u64,
     pub layout: Layout<'a>,
     /// `None` when the key has no TTL: the lock is held until it is released or deleted.
     pub deadline: Option<Deadline>,
@@ -184,16 +187,16 @@ impl<'a> Hold<'a> {
         match Record::parse(value) {
             Some(record) => Self {
                 owner: Cow::Borrowed(record.owner.bytes()),
-                holds: record.holds,
+                hold_count: record.hold_count,
                 layout: Layout::Module {
                     token: record.token,
-                    request: record.request,
+                    request: record.request_id,
                 },
                 deadline,
             },
             None => Self {
                 owner: Cow::Borrowed(value),
-                holds: 1,
+                hold_count: 1,
                 layout: Layout::Plain,
                 deadline,
             },
@@ -205,7 +208,7 @@ impl<'a> Hold<'a> {
         let holds = std::str::from_utf8(count).ok()?.parse::<i64>().ok()?;
         Some(Self {
             owner: Cow::Owned(owner),
-            holds: u64::try_from(holds).ok().filter(|&holds| holds > 0)?,
+            hold_count: u64::try_from(holds).ok().filter(|&holds| holds > 0)?,
             layout: Layout::Hash,
             deadline,
         })
@@ -220,7 +223,7 @@ impl<'a> Hold<'a> {
     }
 
     /// Whether `owner` is the holder.
-    pub fn is_of(&self, owner: Owner<'_>) -> bool {
+    pub fn is_held_by(&self, owner: Owner<'_>) -> bool {
         *self.owner == *owner.bytes()
     }
 }

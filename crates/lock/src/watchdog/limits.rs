@@ -1,6 +1,6 @@
 //! Limits on watches, which bound the memory and the time that clients can make the watchdog use.
 
-use super::{ClientId, Watch, WatchTable, all_of, renewals};
+use super::{ClientId, Watch, WatchTable, keys_of_hold, renewals_per_1000_s};
 use crate::fence::Token;
 use crate::lease::Ttl;
 use crate::name::{Lock, LockName};
@@ -32,8 +32,9 @@ pub struct WatchLimits {
 
 impl WatchTable {
     /// Fails if watching `locks` would take the connection or its user over the [`WatchLimits`]. Locks that the
-    /// connection already watches are not counted twice. A share also needs [`check_share`](Self::check_share).
-    pub fn check_room(
+    /// connection already watches are not counted twice. A share also needs
+    /// [`check_rate_for_share`](Self::check_rate_for_share).
+    pub fn check_limits_for_locks(
         &self,
         client: ClientId,
         user: &User,
@@ -42,8 +43,8 @@ impl WatchTable {
     ) -> Result<(), Refusal> {
         let (mut more, mut replaced) = (0, 0);
         for lock in locks {
-            match self.latest(client, *lock) {
-                Some(watch) if watch.user.name() == user.name() => replaced += watch.cost(),
+            match self.latest_watch(client, *lock) {
+                Some(watch) if watch.user.name() == user.name() => replaced += watch.renewal_rate(),
                 Some(_) => {}
                 None => more += 1,
             }
@@ -51,13 +52,13 @@ impl WatchTable {
         self.check_counts(client, user, ttl, more)?;
         self.check_rate(
             user,
-            (renewals(ttl) * locks.len() as u64).saturating_sub(replaced),
+            (renewals_per_1000_s(ttl) * locks.len() as u64).saturating_sub(replaced),
         )
     }
 
     /// Fails if watching a share would take the user over `lock.max-renewals-per-user`. `token` is that of the share,
     /// if it exists already. The connection's watches on other shares of the lock go on, and so make no room.
-    pub fn check_share(
+    pub fn check_rate_for_share(
         &self,
         client: ClientId,
         user: &User,
@@ -69,8 +70,13 @@ impl WatchTable {
         let replaced = token
             .and_then(|token| self.watches.get(&(lock.into(), token, client)))
             .filter(|watch| watch.user.name() == user.name())
-            .map_or(0, Watch::cost);
-        self.check_rate(user, permits.weigh(renewals(ttl)).saturating_sub(replaced))
+            .map_or(0, Watch::renewal_rate);
+        self.check_rate(
+            user,
+            permits
+                .renewal_cost(renewals_per_1000_s(ttl))
+                .saturating_sub(replaced),
+        )
     }
 
     /// Fails if adding `more` watches with this TTL and these permits would violate the [`WatchLimits`].
@@ -83,12 +89,15 @@ impl WatchTable {
         more: usize,
     ) -> Result<(), Refusal> {
         self.check_counts(client, user, ttl, more)?;
-        self.check_rate(user, permits.weigh(renewals(ttl)) * more as u64)
+        self.check_rate(
+            user,
+            permits.renewal_cost(renewals_per_1000_s(ttl)) * more as u64,
+        )
     }
 
     /// The connection's watch on `lock`. If it has several, returns the one with the highest token.
-    fn latest(&self, client: ClientId, lock: Lock<'_>) -> Option<&Watch> {
-        let watched = self.clients.get(&client)?;
+    fn latest_watch(&self, client: ClientId, lock: Lock<'_>) -> Option<&Watch> {
+        let watched = self.by_client.get(&client)?;
         let name = LockName::from(lock);
         let holds = (name.clone(), Token::MIN)..=(name.clone(), Token::new(Token::MAX)?);
         let (_, token) = watched.range(holds).next_back()?;
@@ -96,7 +105,7 @@ impl WatchTable {
     }
 
     fn check_rate(&self, user: &User, more: u64) -> Result<(), Refusal> {
-        if more > 0 && user.renewals.get() + more > self.limits.renewals_per_user * 1_000 {
+        if more > 0 && user.renewal_rate.get() + more > self.limits.renewals_per_user * 1_000 {
             return Err(Refusal::TooManyWatches("lock.max-renewals-per-user"));
         }
         Ok(())
@@ -109,7 +118,7 @@ impl WatchTable {
         ttl: Ttl,
         more: usize,
     ) -> Result<(), Refusal> {
-        let own = self.clients.get(&client).map_or(0, BTreeSet::len);
+        let own = self.by_client.get(&client).map_or(0, BTreeSet::len);
         let is_over = |used: usize, limit| more > 0 && (used + more) as u64 > limit;
         if ttl.millis() < self.limits.min_ttl_ms {
             Err(Refusal::WatchTooShort(self.limits.min_ttl_ms))
@@ -129,7 +138,10 @@ impl WatchTable {
         token: Token,
         client: ClientId,
     ) -> Result<(), Refusal> {
-        let watchers = self.watches.range(all_of(lock, token)).take(MAX_WATCHERS);
+        let watchers = self
+            .watches
+            .range(keys_of_hold(lock, token))
+            .take(MAX_WATCHERS);
         let others = watchers.filter(|((_, _, watcher), _)| *watcher != client);
         if others.count() == MAX_WATCHERS {
             Err(Refusal::TooManyWatchers)

@@ -19,7 +19,7 @@ use super::name::{Lock, LockName};
 use super::permits::Permits;
 use super::quiet::MaxTtl;
 use super::record::OwnerBuf;
-use super::rules::{LockState, lease};
+use super::rules::{LockState, lease_deadline};
 use super::time::{MonotonicMillis, UnixMillis};
 use super::users::User;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -43,16 +43,16 @@ pub struct Watch {
     pub ttl: Ttl,
     permits: Permits,
     /// When the watch reaches `lock.watchdog-max-hold`, and renewals stop.
-    pub until: MonotonicMillis,
+    pub max_hold_end: MonotonicMillis,
     user: Rc<User>,
     /// When the next renewal is due.
-    due: MonotonicMillis,
+    renew_at: MonotonicMillis,
     /// Whether the next renewal retries one that the server refused.
     is_retry: bool,
 }
 
 impl Watch {
-    /// Creates an unscheduled watch. [`WatchTable::watch`] starts it.
+    /// Creates an unscheduled watch. [`WatchTable::start`] starts it.
     pub fn new(owner: OwnerBuf, token: Token, ttl: Ttl, permits: Permits, user: Rc<User>) -> Self {
         Self {
             owner,
@@ -60,31 +60,35 @@ impl Watch {
             ttl,
             permits,
             user,
-            until: MonotonicMillis(0),
-            due: MonotonicMillis(0),
+            max_hold_end: MonotonicMillis(0),
+            renew_at: MonotonicMillis(0),
             is_retry: false,
         }
     }
 
-    /// What this watch adds to its user's [`renewals`](User::renewals).
-    fn cost(&self) -> u64 {
-        self.permits.weigh(renewals(self.ttl))
+    /// What this watch adds to its user's [`renewal_rate`](User::renewal_rate).
+    fn renewal_rate(&self) -> u64 {
+        self.permits.renewal_cost(renewals_per_1000_s(self.ttl))
     }
 
     /// Whether the lease may have expired because this renewal is late: an earlier attempt was refused, or the renewal
     /// has been due for at least two thirds of the TTL.
     pub fn is_overdue(&self, now: MonotonicMillis) -> bool {
-        self.is_retry || now.0.saturating_sub(self.due.0) >= 2 * period_ms(self.ttl)
+        self.is_retry || now.0.saturating_sub(self.renew_at.0) >= 2 * period_ms(self.ttl)
     }
 
     /// Returns the new deadline, `Ok(None)` if the lease needs no extension, or `Err` if the hold is lost. `state` must
     /// have been read for the watch's owner.
-    pub fn renew(&self, state: &LockState<'_>, now: UnixMillis) -> Result<Option<Deadline>, Lost> {
+    pub fn renewed_deadline(
+        &self,
+        state: &LockState<'_>,
+        now: UnixMillis,
+    ) -> Result<Option<Deadline>, HoldLost> {
         let own = state
-            .own(self.owner.as_owner())
-            .filter(|own| own.is_by(Some(self.token)))
-            .ok_or(Lost)?;
-        let renewed = lease(state.is_shared(), self.ttl, now);
+            .hold_of(self.owner.as_owner())
+            .filter(|own| own.matches_token(Some(self.token)))
+            .ok_or(HoldLost)?;
+        let renewed = lease_deadline(state.is_shared(), self.ttl, now);
         Ok(own
             .deadline
             .is_some_and(|deadline| deadline < renewed)
@@ -94,7 +98,7 @@ impl Watch {
 
 /// The watched hold no longer exists. The watchdog never reacquires it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Lost;
+pub struct HoldLost;
 
 /// When the next renewal is due: a third of the TTL after `now`.
 fn next_due(ttl: Ttl, now: MonotonicMillis) -> MonotonicMillis {
@@ -107,25 +111,25 @@ fn period_ms(ttl: Ttl) -> u64 {
 
 /// How many times per 1,000 seconds the watchdog renews a lease with this TTL. An integer rate per second would be too
 /// coarse for long leases.
-fn renewals(ttl: Ttl) -> u64 {
+fn renewals_per_1000_s(ttl: Ttl) -> u64 {
     1_000_000_u64.div_ceil(period_ms(ttl))
 }
 
 /// The range of `WatchKey`s that covers all watches on one hold.
-fn all_of(lock: Lock<'_>, token: Token) -> RangeInclusive<WatchKey> {
+fn keys_of_hold(lock: Lock<'_>, token: Token) -> RangeInclusive<WatchKey> {
     let name = LockName::from(lock);
     (name.clone(), token, ClientId(0))..=(name, token, ClientId(u64::MAX))
 }
 
 /// The action for a watch that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Due {
+pub enum DueAction {
     /// Renew the lease.
     Renewal,
     /// The watch was removed because it reached `lock.watchdog-max-hold`.
-    End,
+    MaxHoldReached,
     /// The watch was removed because its connection closed or the server was demoted.
-    Gone,
+    Stopped,
 }
 
 /// All watches of this server.
@@ -133,13 +137,13 @@ pub enum Due {
 pub struct WatchTable {
     pub limits: WatchLimits,
     watches: BTreeMap<WatchKey, Watch>,
-    due: BTreeSet<(MonotonicMillis, WatchKey)>,
-    clients: HashMap<ClientId, BTreeSet<(LockName, Token)>>,
-    /// Watches that have stopped because their connection closed or the server was demoted. `forget_gone` removes them
-    /// in batches.
-    gone: Vec<(ClientId, BTreeSet<(LockName, Token)>)>,
+    by_renewal_time: BTreeSet<(MonotonicMillis, WatchKey)>,
+    by_client: HashMap<ClientId, BTreeSet<(LockName, Token)>>,
+    /// Watches that have stopped because their connection closed or the server was demoted. `remove_stopped` removes
+    /// them in batches.
+    stopped: Vec<(ClientId, BTreeSet<(LockName, Token)>)>,
     /// Connections that are yet to be closed because this server became a replica.
-    abandoned: Vec<ClientId>,
+    clients_to_close: Vec<ClientId>,
 }
 
 impl WatchTable {
@@ -166,56 +170,77 @@ impl WatchTable {
     }
 
     /// Starts a watch, and replaces one that the connection already has on this hold.
-    pub fn watch(&mut self, lock: LockName, client: ClientId, watch: Watch, now: MonotonicMillis) {
+    pub fn start(&mut self, lock: LockName, client: ClientId, watch: Watch, now: MonotonicMillis) {
         let watch = Watch {
-            until: MonotonicMillis(now.0.saturating_add(self.limits.max_hold_ms)),
-            due: next_due(watch.ttl, now),
+            max_hold_end: MonotonicMillis(now.0.saturating_add(self.limits.max_hold_ms)),
+            renew_at: next_due(watch.ttl, now),
             ..watch
         };
         let key = (lock, watch.token, client);
         self.end(key.clone());
-        self.clients
+        self.by_client
             .entry(client)
             .or_default()
             .insert((key.0.clone(), watch.token));
         watch.user.watches.update(|watches| watches + 1);
-        watch.user.renewals.update(|sum| sum + watch.cost());
-        self.due.insert((watch.due, key.clone()));
+        watch
+            .user
+            .renewal_rate
+            .update(|sum| sum + watch.renewal_rate());
+        self.by_renewal_time.insert((watch.renew_at, key.clone()));
         self.watches.insert(key, watch);
     }
 
     /// Brings a hold's next renewals forward if needed, so that they are due within a third of `left_ms`, the time left
     /// on the lease. Call it after the lease has changed.
-    pub fn note_lease(&mut self, lock: Lock<'_>, token: Token, left_ms: u64, now: MonotonicMillis) {
+    pub fn on_lease_changed(
+        &mut self,
+        lock: Lock<'_>,
+        token: Token,
+        left_ms: u64,
+        now: MonotonicMillis,
+    ) {
         let soon = MonotonicMillis(now.0.saturating_add((left_ms / 3).max(1)));
-        self.renew_by(lock, token, soon, false);
+        self.advance_renewals(lock, token, soon, false);
     }
 
     /// Schedules a retry within `in_ms`, after the server refused a renewal.
-    pub fn retry(&mut self, lock: Lock<'_>, token: Token, in_ms: u64, now: MonotonicMillis) {
+    pub fn schedule_retry(
+        &mut self,
+        lock: Lock<'_>,
+        token: Token,
+        in_ms: u64,
+        now: MonotonicMillis,
+    ) {
         let soon = MonotonicMillis(now.0.saturating_add(in_ms.max(1)));
-        self.renew_by(lock, token, soon, true);
+        self.advance_renewals(lock, token, soon, true);
     }
 
-    fn renew_by(&mut self, lock: Lock<'_>, token: Token, soon: MonotonicMillis, is_retry: bool) {
-        for (key, watch) in self.watches.range_mut(all_of(lock, token)) {
+    fn advance_renewals(
+        &mut self,
+        lock: Lock<'_>,
+        token: Token,
+        soon: MonotonicMillis,
+        is_retry: bool,
+    ) {
+        for (key, watch) in self.watches.range_mut(keys_of_hold(lock, token)) {
             watch.is_retry |= is_retry;
-            if soon < watch.due {
-                self.due.remove(&(watch.due, key.clone()));
-                watch.due = soon;
-                self.due.insert((soon, key.clone()));
+            if soon < watch.renew_at {
+                self.by_renewal_time.remove(&(watch.renew_at, key.clone()));
+                watch.renew_at = soon;
+                self.by_renewal_time.insert((soon, key.clone()));
             }
         }
     }
 
     /// Ends all watches on a hold that was released or lost.
-    pub fn end_hold(&mut self, lock: Lock<'_>, token: Option<Token>) {
+    pub fn end_watches_of_hold(&mut self, lock: Lock<'_>, token: Option<Token>) {
         let Some(token) = token.filter(|_| !self.watches.is_empty()) else {
             return;
         };
         let keys: Vec<WatchKey> = self
             .watches
-            .range(all_of(lock, token))
+            .range(keys_of_hold(lock, token))
             .map(|(key, _)| key.clone())
             .collect();
         for key in keys {
@@ -224,49 +249,49 @@ impl WatchTable {
     }
 
     /// Stops renewing the leases of a closed connection. Removes up to `steps` stopped watches now, and leaves the rest
-    /// to [`forget_gone`](Self::forget_gone).
-    pub fn client_gone(&mut self, client: ClientId, steps: usize) {
-        self.gone.extend(self.clients.remove_entry(&client));
-        self.forget_gone(steps);
+    /// to [`remove_stopped`](Self::remove_stopped).
+    pub fn stop_for_client(&mut self, client: ClientId, steps: usize) {
+        self.stopped.extend(self.by_client.remove_entry(&client));
+        self.remove_stopped(steps);
     }
 
     /// Whether clean-up is pending: watches to remove, or connections to close.
-    pub fn has_gone(&self) -> bool {
-        !self.gone.is_empty() || !self.abandoned.is_empty()
+    pub fn has_pending_cleanup(&self) -> bool {
+        !self.stopped.is_empty() || !self.clients_to_close.is_empty()
     }
 
     /// Removes up to `steps` watches that have stopped because their connection closed or the server was demoted.
-    pub fn forget_gone(&mut self, mut steps: usize) {
+    pub fn remove_stopped(&mut self, mut steps: usize) {
         while steps > 0
-            && let Some((client, holds)) = self.gone.last_mut()
+            && let Some((client, holds)) = self.stopped.last_mut()
         {
             let client = *client;
             if let Some((lock, token)) = holds.pop_first() {
                 steps -= 1;
                 self.end((lock, token, client));
             } else {
-                self.gone.pop();
+                self.stopped.pop();
             }
         }
     }
 
     /// Stops all renewals after a demotion to replica, and schedules every connection that has a watch to be closed.
-    pub fn abandon_all(&mut self) {
-        self.abandoned.extend(self.clients.keys());
-        self.gone.extend(self.clients.drain());
+    pub fn stop_all(&mut self) {
+        self.clients_to_close.extend(self.by_client.keys());
+        self.stopped.extend(self.by_client.drain());
     }
 
-    /// The next connection to close after [`abandon_all`](Self::abandon_all).
-    pub fn take_abandoned(&mut self) -> Option<ClientId> {
-        self.abandoned.pop()
+    /// The next connection to close after [`stop_all`](Self::stop_all).
+    pub fn take_client_to_close(&mut self) -> Option<ClientId> {
+        self.clients_to_close.pop()
     }
 
     /// The open connections that watch a hold.
     pub fn watchers(&self, lock: Lock<'_>, token: Token) -> Vec<ClientId> {
-        let watches = self.watches.range(all_of(lock, token));
+        let watches = self.watches.range(keys_of_hold(lock, token));
         watches
             .map(|((_, _, client), _)| *client)
-            .filter(|client| self.clients.contains_key(client))
+            .filter(|client| self.by_client.contains_key(client))
             .collect()
     }
 
@@ -276,20 +301,23 @@ impl WatchTable {
             return;
         };
         watch.user.watches.update(|watches| watches - 1);
-        watch.user.renewals.update(|sum| sum - watch.cost());
+        watch
+            .user
+            .renewal_rate
+            .update(|sum| sum - watch.renewal_rate());
         let (lock, token, client) = key.clone();
-        if let Some(holds) = self.clients.get_mut(&client) {
+        if let Some(holds) = self.by_client.get_mut(&client) {
             holds.remove(&(lock, token));
             if holds.is_empty() {
-                self.clients.remove(&client);
+                self.by_client.remove(&client);
             }
         }
-        self.due.remove(&(watch.due, key));
+        self.by_renewal_time.remove(&(watch.renew_at, key));
     }
 
     /// When the next renewal is due, or `None` if there are no watches.
     pub fn next_due(&self) -> Option<MonotonicMillis> {
-        self.due.first().map(|(due, _)| *due)
+        self.by_renewal_time.first().map(|(due, _)| *due)
     }
 
     /// Returns one watch that is due at `now`. Removes the watch if it has ended. Otherwise caps its TTL at `max_ttl`,
@@ -298,17 +326,17 @@ impl WatchTable {
         &mut self,
         now: MonotonicMillis,
         max_ttl: MaxTtl,
-    ) -> Option<(LockName, Watch, Due)> {
-        let (due, key) = self.due.first()?;
+    ) -> Option<(LockName, Watch, DueAction)> {
+        let (due, key) = self.by_renewal_time.first()?;
         if *due > now {
             return None;
         }
         let key = key.clone();
         let watch = self.watches.get_mut(&key)?;
-        let end = if !self.clients.contains_key(&key.2) {
-            Some(Due::Gone)
-        } else if watch.until <= now {
-            Some(Due::End)
+        let end = if !self.by_client.contains_key(&key.2) {
+            Some(DueAction::Stopped)
+        } else if watch.max_hold_end <= now {
+            Some(DueAction::MaxHoldReached)
         } else {
             None
         };
@@ -317,17 +345,17 @@ impl WatchTable {
             self.end(key.clone());
             return Some((key.0, watch, end));
         }
-        self.due.remove(&(watch.due, key.clone()));
-        let before = watch.cost();
+        self.by_renewal_time.remove(&(watch.renew_at, key.clone()));
+        let before = watch.renewal_rate();
         watch.ttl = max_ttl.clamp(watch.ttl);
         watch
             .user
-            .renewals
-            .update(|sum| sum + watch.cost() - before);
+            .renewal_rate
+            .update(|sum| sum + watch.renewal_rate() - before);
         let as_due = watch.clone();
-        watch.due = next_due(watch.ttl, now);
+        watch.renew_at = next_due(watch.ttl, now);
         watch.is_retry = false;
-        self.due.insert((watch.due, key.clone()));
-        Some((key.0, as_due, Due::Renewal))
+        self.by_renewal_time.insert((watch.renew_at, key.clone()));
+        Some((key.0, as_due, DueAction::Renewal))
     }
 }

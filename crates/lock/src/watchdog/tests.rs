@@ -26,7 +26,7 @@ fn watch(ttl: i64) -> Watch {
         token(),
         ttl,
         Permits::ONE,
-        Users::default().named(b"u"),
+        Users::default().get_or_insert(b"u"),
     )
 }
 
@@ -57,7 +57,7 @@ fn renew_extends_a_hold_only_if_owner_and_token_match() {
     let watch = watch(30);
     let now = UnixMillis(100);
     let outcome = |hold: Option<Hold<'_>>| {
-        watch.renew(&hold.map_or(LockState::Free, LockState::Exclusive), now)
+        watch.renewed_deadline(&hold.map_or(LockState::Free, LockState::Exclusive), now)
     };
     assert_eq!(
         outcome(Some(hold(b"o", 1, Some(110)))),
@@ -66,13 +66,13 @@ fn renew_extends_a_hold_only_if_owner_and_token_match() {
     assert_eq!(outcome(Some(hold(b"o", 1, Some(130)))), Ok(None));
     assert_eq!(outcome(Some(hold(b"o", 1, Some(500)))), Ok(None));
     assert_eq!(outcome(Some(hold(b"o", 1, None))), Ok(None));
-    assert_eq!(outcome(Some(hold(b"o", 2, Some(110)))), Err(Lost));
-    assert_eq!(outcome(Some(hold(b"p", 1, Some(110)))), Err(Lost));
+    assert_eq!(outcome(Some(hold(b"o", 2, Some(110)))), Err(HoldLost));
+    assert_eq!(outcome(Some(hold(b"p", 1, Some(110)))), Err(HoldLost));
     assert_eq!(
         outcome(Some(Hold::of_string(b"o", Some(Deadline(110))))),
-        Err(Lost)
+        Err(HoldLost)
     );
-    assert_eq!(outcome(None), Err(Lost));
+    assert_eq!(outcome(None), Err(HoldLost));
 }
 
 #[test]
@@ -80,28 +80,28 @@ fn renew_extends_a_share_only_if_the_token_matches() {
     let watch = watch(30);
     let outcome = |token: u64, deadline: i64| {
         let state = LockState::Shared(Shares {
-            own: Some(Share {
+            own_share: Some(Share {
                 permits: Permits::ONE,
                 token: Token::new(token),
                 deadline: Deadline(deadline),
-                is_repeated: false,
+                has_same_request_id: false,
             }),
-            count: None,
+            permits_in_use: None,
             next_expiry: Deadline(deadline),
-            highest: None,
+            highest_token: None,
         });
-        watch.renew(&state, UnixMillis(100))
+        watch.renewed_deadline(&state, UnixMillis(100))
     };
     assert_eq!(outcome(1, 110), Ok(Some(Deadline(130))));
     assert_eq!(outcome(1, 130), Ok(None));
-    assert_eq!(outcome(2, 110), Err(Lost));
-    assert_eq!(outcome(0, 110), Err(Lost));
+    assert_eq!(outcome(2, 110), Err(HoldLost));
+    assert_eq!(outcome(0, 110), Err(HoldLost));
 }
 
 #[test]
 fn watch_ends_after_max_hold_ms() {
     let mut table = table(25);
-    table.watch(lock(1), ClientId(1), watch(30), MonotonicMillis(0));
+    table.start(lock(1), ClientId(1), watch(30), MonotonicMillis(0));
     let mut at = |now| {
         let due = table
             .take_due(MonotonicMillis(now), MaxTtl::default())
@@ -114,9 +114,9 @@ fn watch_ends_after_max_hold_ms() {
         due
     };
     assert_eq!(at(9), None);
-    assert_eq!(at(10), Some(Due::Renewal));
-    assert_eq!(at(20), Some(Due::Renewal));
-    assert_eq!(at(30), Some(Due::End));
+    assert_eq!(at(10), Some(DueAction::Renewal));
+    assert_eq!(at(20), Some(DueAction::Renewal));
+    assert_eq!(at(30), Some(DueAction::MaxHoldReached));
     assert!(table.is_empty());
     assert_eq!(table.next_due(), None);
 }
@@ -124,20 +124,20 @@ fn watch_ends_after_max_hold_ms() {
 #[test]
 fn check_room_enforces_max_watches_per_client_and_per_user() {
     let mut table = table(1_000);
-    let user = Users::default().named(b"u");
+    let user = Users::default().get_or_insert(b"u");
     let ttl = |ms| Ttl::from_millis(ms).expect("in range");
     let add = |table: &mut WatchTable, number, client| {
         let watch = Watch {
             user: Rc::clone(&user),
             ..watch(30)
         };
-        table.watch(lock(number), ClientId(client), watch, MonotonicMillis(0));
+        table.start(lock(number), ClientId(client), watch, MonotonicMillis(0));
     };
     add(&mut table, 1, 1);
     let others = [lock(8), lock(9)];
     let others = [others[0].as_lock(), others[1].as_lock()];
     let room = |table: &WatchTable, client, ms, more| {
-        table.check_room(ClientId(client), &user, ttl(ms), &others[..more])
+        table.check_limits_for_locks(ClientId(client), &user, ttl(ms), &others[..more])
     };
     assert_eq!(room(&table, 1, 9, 1), Err(Refusal::WatchTooShort(10)));
     assert_eq!(room(&table, 1, 10, 1), Ok(()));
@@ -146,19 +146,19 @@ fn check_room_enforces_max_watches_per_client_and_per_user() {
     assert_eq!(room(&table, 2, 10, 2), Ok(()));
     add(&mut table, 2, 2);
     assert_eq!(room(&table, 3, 10, 2), full("lock.max-watches-per-user"));
-    table.client_gone(ClientId(1), 1);
+    table.stop_for_client(ClientId(1), 1);
     assert_eq!(room(&table, 3, 10, 2), Ok(()));
     add(&mut table, 3, 3);
     assert_eq!(room(&table, 4, 10, 2), full("lock.max-watches-per-user"));
-    table.abandon_all();
-    table.forget_gone(10);
+    table.stop_all();
+    table.remove_stopped(10);
     assert_eq!(room(&table, 4, 10, 2), Ok(()));
 }
 
 #[test]
 fn renewal_limit_admits_500_leases_with_1000_permits_each_and_is_freed_on_disconnect() {
     let mut table = table(10_000);
-    let (user, client) = (Users::default().named(b"u"), ClientId(1));
+    let (user, client) = (Users::default().get_or_insert(b"u"), ClientId(1));
     let permits = Permits::new(1_000).expect("in range");
     let share = |token| Watch {
         token: Token::new(token).expect("in range"),
@@ -167,7 +167,7 @@ fn renewal_limit_admits_500_leases_with_1000_permits_each_and_is_freed_on_discon
         ..watch(3_000)
     };
     let check = |table: &WatchTable, token| {
-        table.check_share(
+        table.check_rate_for_share(
             client,
             &user,
             Ttl::clamped(3_000),
@@ -178,30 +178,30 @@ fn renewal_limit_admits_500_leases_with_1000_permits_each_and_is_freed_on_discon
     };
     for token in 1..=500 {
         assert_eq!(check(&table, None), Ok(()), "{token}");
-        table.watch(lock(1), client, share(token), MonotonicMillis(0));
+        table.start(lock(1), client, share(token), MonotonicMillis(0));
     }
     assert!(check(&table, None).is_err());
     assert_eq!(check(&table, Token::new(7)), Ok(()));
 
-    let before = user.renewals.get();
+    let before = user.renewal_rate.get();
     let mut max_ttl = MaxTtl::default();
     max_ttl.set(1_500, MonotonicMillis(0));
     while table.take_due(MonotonicMillis(1_000), max_ttl).is_some() {}
-    assert_eq!(user.renewals.get(), 2 * before);
-    table.client_gone(client, 500);
-    assert_eq!(user.renewals.get(), 0);
+    assert_eq!(user.renewal_rate.get(), 2 * before);
+    table.stop_for_client(client, 500);
+    assert_eq!(user.renewal_rate.get(), 0);
 }
 
 #[test]
 fn watches_of_a_closed_connection_are_removed_in_batches() {
     let mut table = table(1_000);
     for number in 0..5 {
-        table.watch(lock(number), ClientId(1), watch(30), MonotonicMillis(0));
+        table.start(lock(number), ClientId(1), watch(30), MonotonicMillis(0));
     }
-    table.client_gone(ClientId(1), 2);
-    assert_eq!((table.len(), table.has_gone()), (3, true));
-    table.forget_gone(4);
-    assert_eq!((table.len(), table.has_gone()), (0, false));
+    table.stop_for_client(ClientId(1), 2);
+    assert_eq!((table.len(), table.has_pending_cleanup()), (3, true));
+    table.remove_stopped(4);
+    assert_eq!((table.len(), table.has_pending_cleanup()), (0, false));
 }
 
 #[test]
@@ -212,7 +212,7 @@ fn in_db_lists_the_watches_of_one_database_sorted_by_key() {
             db,
             key: key.into(),
         };
-        table.watch(lock, ClientId(client), watch(30), MonotonicMillis(0));
+        table.start(lock, ClientId(client), watch(30), MonotonicMillis(0));
     };
     begin(0, b"b", 1);
     begin(0, b"", 2);
@@ -236,11 +236,11 @@ fn in_db_lists_the_watches_of_one_database_sorted_by_key() {
 #[test]
 fn a_shorter_lease_is_renewed_sooner() {
     let mut table = table(10_000);
-    table.watch(lock(1), ClientId(1), watch(3_000), MonotonicMillis(0));
-    table.watch(lock(2), ClientId(1), watch(3_000), MonotonicMillis(0));
-    table.note_lease(lock(1).as_lock(), token(), 300, MonotonicMillis(50));
+    table.start(lock(1), ClientId(1), watch(3_000), MonotonicMillis(0));
+    table.start(lock(2), ClientId(1), watch(3_000), MonotonicMillis(0));
+    table.on_lease_changed(lock(1).as_lock(), token(), 300, MonotonicMillis(50));
     assert_eq!(table.next_due(), Some(MonotonicMillis(150)));
-    table.note_lease(lock(1).as_lock(), token(), 9_000, MonotonicMillis(50));
+    table.on_lease_changed(lock(1).as_lock(), token(), 9_000, MonotonicMillis(50));
     assert_eq!(table.next_due(), Some(MonotonicMillis(150)));
     let due = table.take_due(MonotonicMillis(150), MaxTtl::default());
     assert_eq!(due.map(|(found, ..)| found), Some(lock(1)));
@@ -272,17 +272,17 @@ proptest! {
             match op {
                 0 | 1 => {
                     let now = MonotonicMillis(now);
-                    table.watch(lock(number), ClientId(client), watch(ttl), now);
+                    table.start(lock(number), ClientId(client), watch(ttl), now);
                     list.retain(|entry| (entry.0, entry.1) != (number, client));
                     let ttl_ms = Ttl::from_millis(ttl).expect("in range");
                     list.push((number, client, next_due(ttl_ms, now).0, ttl));
                 }
                 2 => {
-                    table.end_hold(lock(number).as_lock(), Some(token()));
+                    table.end_watches_of_hold(lock(number).as_lock(), Some(token()));
                     list.retain(|entry| entry.0 != number);
                 }
                 3 => {
-                    table.client_gone(ClientId(client), 1_000);
+                    table.stop_for_client(ClientId(client), 1_000);
                     list.retain(|entry| entry.1 != client);
                 }
                 _ => now += ttl.unsigned_abs(),
@@ -307,8 +307,8 @@ proptest! {
             );
         }
         for client in 0..4 {
-            table.client_gone(ClientId(client), 1_000);
+            table.stop_for_client(ClientId(client), 1_000);
         }
-        prop_assert!(table.watches.is_empty() && table.due.is_empty() && table.clients.is_empty());
+        prop_assert!(table.watches.is_empty() && table.by_renewal_time.is_empty() && table.by_client.is_empty());
     }
 }

@@ -7,7 +7,7 @@ use crate::attempt::Attempt;
 use lock::fence::Token;
 use lock::lease::{Deadline, Ttl};
 use lock::record::{Owner, RequestId};
-use lock::rules::{Layout, LockState, Remainder};
+use lock::rules::{Layout, LockState, StateAfterRelease};
 use lock::time::MonotonicMillis;
 
 /// The result of a renewal.
@@ -29,7 +29,7 @@ pub enum Extended {
 #[derive(Debug, PartialEq, Eq)]
 pub enum PartEnded {
     /// The hold with this token and attempt has ended, including its re-entries.
-    By(Token, Attempt, Remainder),
+    By(Token, Attempt, StateAfterRelease),
     /// Another owner holds the lock, or this owner's hold has another token or was not acquired through a quorum.
     NotYours,
     /// Nobody holds the lock.
@@ -58,7 +58,7 @@ impl Memory {
         owner: Owner<'_>,
         attempt: Attempt,
         waiter: Option<&Waiter>,
-    ) -> Option<(Option<Token>, Remainder)> {
+    ) -> Option<(Option<Token>, StateAfterRelease)> {
         let now = found.now.monotonic.as_millis();
         self.promises.end(attempt);
         let ended = Self::part_of(found.state, owner, attempt);
@@ -83,20 +83,20 @@ impl Memory {
         state: &LockState<'_>,
         owner: Owner<'_>,
         attempt: Attempt,
-    ) -> Option<(Option<Token>, Remainder)> {
+    ) -> Option<(Option<Token>, StateAfterRelease)> {
         match state {
             LockState::Free => None,
             LockState::Exclusive(hold) => match hold.layout {
                 Layout::Module { token, request }
-                    if hold.is_of(owner) && is_by(request, attempt) =>
+                    if hold.is_held_by(owner) && is_by(request, attempt) =>
                 {
-                    Some((Some(token), Remainder::Free))
+                    Some((Some(token), StateAfterRelease::Free))
                 }
                 _ => None,
             },
             LockState::Shared(shares) => {
-                let own = shares.own.filter(|own| own.is_repeated)?;
-                Some((own.token, Remainder::OtherShares))
+                let own = shares.own_share.filter(|own| own.has_same_request_id)?;
+                Some((own.token, StateAfterRelease::OtherShares))
             }
         }
     }
@@ -109,7 +109,7 @@ impl Memory {
     pub(crate) fn extend(&mut self, found: &Found<'_>, holder: &Holder<'_>, ttl: Ttl) -> Extended {
         let is_missing = match found.state {
             LockState::Free => true,
-            LockState::Shared(shares) => shares.own.is_none(),
+            LockState::Shared(shares) => shares.own_share.is_none(),
             LockState::Exclusive(_) => false,
         };
         if is_missing {
@@ -131,8 +131,8 @@ impl Memory {
     pub(crate) fn end(&mut self, found: &Found<'_>, holder: &Holder<'_>) -> PartEnded {
         let remainder = match found.state {
             LockState::Free => return PartEnded::NoLock,
-            LockState::Exclusive(_) => Remainder::Free,
-            LockState::Shared(_) => Remainder::OtherShares,
+            LockState::Exclusive(_) => StateAfterRelease::Free,
+            LockState::Shared(_) => StateAfterRelease::OtherShares,
         };
         match holder.part(found.state) {
             Some((token, attempt, _)) => {
@@ -157,7 +157,9 @@ impl Holder<'_> {
             },
             LockState::Shared(_) => self.of_share,
         };
-        let own = state.own(self.owner).filter(|own| own.is_by(self.token))?;
+        let own = state
+            .hold_of(self.owner)
+            .filter(|own| own.matches_token(self.token))?;
         let attempt = request.and_then(Attempt::of_request)?;
         Some((own.token?, attempt, own.deadline))
     }

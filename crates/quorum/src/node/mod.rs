@@ -29,11 +29,11 @@ pub use vote::{Ballot, Voted, Window};
 use crate::attempt::Attempt;
 use contention::Contention;
 use ended::EndedAttempts;
-use lock::fence::{Fence, Token};
+use lock::fence::{Token, TokenGenerator};
 use lock::lease::Ttl;
 use lock::name::Lock;
 use lock::record::Owner;
-use lock::rules::{LockState, Remainder};
+use lock::rules::{LockState, StateAfterRelease};
 use lock::time::{MonotonicMillis, Now};
 use promises::Promises;
 use queue::{Queue, Room};
@@ -64,7 +64,7 @@ impl Memory {
     fn notify_next(&mut self, found: &Found<'_>) {
         let now = found.now.monotonic.as_millis();
         let expiry = found.state.next_expiry().map(|deadline| {
-            let left = deadline.left(found.now.wall.as_millis());
+            let left = deadline.left_ms(found.now.wall.as_millis());
             MonotonicMillis(now.0.saturating_add(left.unsigned_abs() + 1))
         });
         self.notify(Room::of(found.state), expiry, now);
@@ -141,7 +141,7 @@ impl Node {
         ballot: &Ballot<'_>,
         token: Token,
         waiter: Option<&Waiter>,
-        fence: &mut Fence,
+        fence: &mut TokenGenerator,
     ) -> Voted {
         let has_ended = self.ended.contains(ballot.attempt);
         self.change(found.lock.key, |memory| {
@@ -156,7 +156,7 @@ impl Node {
         found: &Found<'_>,
         ballot: &Ballot<'_>,
         tokens: (Token, Token),
-        fence: &mut Fence,
+        fence: &mut TokenGenerator,
     ) -> Voted {
         self.change(found.lock.key, |memory| {
             memory.settle(found, ballot, tokens, fence)
@@ -171,7 +171,7 @@ impl Node {
         ballot: &Ballot<'_>,
         token: Token,
         window: Window,
-        fence: &mut Fence,
+        fence: &mut TokenGenerator,
     ) -> Voted {
         if self.ended.contains(ballot.attempt) {
             return Voted::Refused;
@@ -189,7 +189,7 @@ impl Node {
         owner: Owner<'_>,
         attempt: Attempt,
         waiter: Option<&Waiter>,
-    ) -> Option<(Option<Token>, Remainder)> {
+    ) -> Option<(Option<Token>, StateAfterRelease)> {
         self.ended.insert(attempt);
         self.change(found.lock.key, |memory| {
             memory.unvote(found, owner, attempt, waiter)

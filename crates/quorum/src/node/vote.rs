@@ -3,11 +3,13 @@
 use super::queue::Waiter;
 use super::{Found, Memory};
 use crate::attempt::{Attempt, AttemptId};
-use lock::fence::{Fence, Token};
+use lock::fence::{Token, TokenGenerator};
 use lock::lease::{Deadline, Ttl};
 use lock::permits::Permits;
 use lock::record::{Owner, Record, RequestId};
-use lock::rules::{Acquire, Layout, LockState, Mode, Put, Write, grant_under, lease};
+use lock::rules::{
+    Acquire, GrantWrite, Layout, LockState, Mode, RecordWrite, grant_with_token, lease_deadline,
+};
 use lock::time::{MonotonicMillis, UnixMicros};
 
 /// The arguments that `VOTE`, `SETTLE` and `RELOCK` have in common.
@@ -36,31 +38,31 @@ impl<'a> Ballot<'a> {
         Acquire {
             owner: self.owner,
             ttl: self.ttl,
-            request: self.id.as_request(),
+            request_id: self.id.as_request(),
             mode: if self.is_shared {
                 Mode::SHARED
             } else {
                 Mode::Exclusive { reentrant: false }
             },
-            granted: None,
+            earlier_token: None,
         }
     }
 
     /// This attempt's existing hold, if it has the requested mode.
     fn hold(&self, state: &LockState<'_>) -> Option<Held> {
         match state {
-            LockState::Exclusive(hold) if !self.is_shared && hold.is_of(self.owner) => {
+            LockState::Exclusive(hold) if !self.is_shared && hold.is_held_by(self.owner) => {
                 let Layout::Module { token, request } = hold.layout else {
                     return None;
                 };
                 is_by(request, self.attempt).then_some(Held {
                     token,
                     deadline: hold.deadline,
-                    holds: hold.holds,
+                    holds: hold.hold_count,
                 })
             }
             LockState::Shared(shares) if self.is_shared => {
-                let own = shares.own.filter(|own| own.is_repeated)?;
+                let own = shares.own_share.filter(|own| own.has_same_request_id)?;
                 Some(Held {
                     token: own.token?,
                     deadline: Some(own.deadline),
@@ -97,19 +99,19 @@ pub(super) fn later(
     is_shared: bool,
     now: UnixMicros,
 ) -> Option<Deadline> {
-    let lease = lease(is_shared, ttl, now.as_millis());
+    let lease = lease_deadline(is_shared, ttl, now.as_millis());
     deadline.map(|deadline| deadline.max(lease))
 }
 
 /// The result of `VOTE`, `SETTLE` or `RELOCK`.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Voted {
-    /// Granted with this token. The caller must apply the `Write`.
-    Granted(Token, Write),
+    /// Granted with this token. The caller must apply the `GrantWrite`.
+    Granted(Token, GrantWrite),
     /// The attempt already holds the lock. The caller must write this deadline (`None` for no expiry).
     Kept(Token, Option<Deadline>),
-    /// The attempt's hold gets this new token. The caller must apply the `Write`.
-    Settled(Token, Write),
+    /// The attempt's hold gets this new token. The caller must apply the `GrantWrite`.
+    Settled(Token, GrantWrite),
     /// Nothing is granted, for example because the lock is held, another waiter is ahead, or the message came too late.
     Refused,
     /// The fencing tokens have reached their maximum, so no higher one can be granted.
@@ -147,7 +149,7 @@ impl Memory {
         token: Token,
         waiter: Option<&Waiter>,
         has_ended: bool,
-        fence: &mut Fence,
+        fence: &mut TokenGenerator,
     ) -> Voted {
         let now = found.now.wall;
         let voted = if let Some(held) = ballot.hold(found.state) {
@@ -161,8 +163,8 @@ impl Memory {
         {
             self.refuse(found, ballot, waiter);
             return Voted::Refused;
-        } else if let Some(token) = fence.mint_from(found.lock, token, now) {
-            Voted::Granted(token, grant_under(token, &ballot.as_acquire(), now))
+        } else if let Some(token) = fence.mint_for_vote(found.lock, token, now) {
+            Voted::Granted(token, grant_with_token(token, &ballot.as_acquire(), now))
         } else {
             return Voted::NoTokenLeft;
         };
@@ -192,7 +194,7 @@ impl Memory {
         found: &Found<'_>,
         ballot: &Ballot<'_>,
         (from, to): (Token, Token),
-        fence: &mut Fence,
+        fence: &mut TokenGenerator,
     ) -> Voted {
         let now = found.now.wall;
         let Some(held) = ballot.hold(found.state) else {
@@ -206,14 +208,14 @@ impl Memory {
         if held.token == to {
             return Voted::Kept(to, deadline);
         }
-        fence.voted(found.lock, to, now);
+        fence.record_vote(found.lock, to, now);
         let write = match deadline {
-            Some(deadline) if ballot.is_shared => Write::Share(deadline, Permits::ONE),
-            _ => Write::Record(Put {
+            Some(deadline) if ballot.is_shared => GrantWrite::Share(deadline, Permits::ONE),
+            _ => GrantWrite::Record(RecordWrite {
                 value: Record {
                     token: to,
-                    holds: held.holds,
-                    request: ballot.id.as_request(),
+                    hold_count: held.holds,
+                    request_id: ballot.id.as_request(),
                     owner: ballot.owner,
                 }
                 .encode(),
@@ -231,15 +233,18 @@ impl Memory {
         ballot: &Ballot<'_>,
         token: Token,
         window: Window,
-        fence: &mut Fence,
+        fence: &mut TokenGenerator,
     ) -> Voted {
         let now = found.now;
         if !window.is_open(now.monotonic.as_millis()) || !self.has_room(found, ballot) {
             return Voted::Refused;
         }
         self.promise(found, ballot);
-        fence.voted(found.lock, token, now.wall);
-        Voted::Granted(token, grant_under(token, &ballot.as_acquire(), now.wall))
+        fence.record_vote(found.lock, token, now.wall);
+        Voted::Granted(
+            token,
+            grant_with_token(token, &ballot.as_acquire(), now.wall),
+        )
     }
 
     /// Reserves the lock for the ballot's attempt until `ballot.ttl` has passed. The reservation uses the monotonic
@@ -261,7 +266,7 @@ impl Memory {
             && match found.state {
                 LockState::Free => true,
                 LockState::Exclusive(_) => false,
-                LockState::Shared(shares) => ballot.is_shared && shares.own.is_none(),
+                LockState::Shared(shares) => ballot.is_shared && shares.own_share.is_none(),
             }
     }
 }

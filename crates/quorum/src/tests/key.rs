@@ -4,7 +4,7 @@ use lock::fence::Token;
 use lock::lease::Deadline;
 use lock::permits::Permits;
 use lock::record::RequestId;
-use lock::rules::{Hold, LockState, Remainder, Share, Shares, Write};
+use lock::rules::{GrantWrite, Hold, LockState, Share, Shares, StateAfterRelease};
 use lock::share::MAX_DEADLINE;
 use lock::time::UnixMillis;
 use std::collections::BTreeMap;
@@ -27,19 +27,19 @@ impl Key {
                 LockState::Exclusive(Hold::of_string(value, *deadline))
             }
             Self::Set(shares) => LockState::Shared(Shares {
-                own: shares.get(&owner).map(|(token, id, deadline)| Share {
+                own_share: shares.get(&owner).map(|(token, id, deadline)| Share {
                     permits: Permits::ONE,
                     token: Some(*token),
                     deadline: *deadline,
-                    is_repeated: request.is_some_and(|request| request.bytes() == id),
+                    has_same_request_id: request.is_some_and(|request| request.bytes() == id),
                 }),
-                count: None,
+                permits_in_use: None,
                 next_expiry: shares
                     .values()
                     .map(|(.., deadline)| *deadline)
                     .min()
                     .unwrap_or(MAX_DEADLINE),
-                highest: shares.values().map(|(token, ..)| *token).max(),
+                highest_token: shares.values().map(|(token, ..)| *token).max(),
             }),
         }
     }
@@ -51,10 +51,16 @@ impl Key {
         }
     }
 
-    pub(super) fn grant(&mut self, owner: u8, request: RequestId<'_>, token: Token, write: &Write) {
+    pub(super) fn grant(
+        &mut self,
+        owner: u8,
+        request: RequestId<'_>,
+        token: Token,
+        write: &GrantWrite,
+    ) {
         match write {
-            Write::Record(put) => *self = Self::Record(put.value.to_vec(), put.deadline),
-            Write::Share(deadline, _) => {
+            GrantWrite::Record(put) => *self = Self::Record(put.value.to_vec(), put.deadline),
+            GrantWrite::Share(deadline, _) => {
                 if !matches!(self, Self::Set(_)) {
                     *self = Self::Set(BTreeMap::new());
                 }
@@ -76,10 +82,10 @@ impl Key {
         }
     }
 
-    pub(super) fn end(&mut self, owner: u8, remainder: &Remainder) {
+    pub(super) fn end(&mut self, owner: u8, remainder: &StateAfterRelease) {
         match (remainder, &mut *self) {
-            (Remainder::Free, Self::Record(..)) => *self = Self::None,
-            (Remainder::OtherShares, Self::Set(shares)) => {
+            (StateAfterRelease::Free, Self::Record(..)) => *self = Self::None,
+            (StateAfterRelease::OtherShares, Self::Set(shares)) => {
                 shares.remove(&owner).expect("a share to end");
                 if shares.is_empty() {
                     *self = Self::None;

@@ -4,11 +4,11 @@ use super::key::Key;
 use crate::attempt::Attempt;
 use crate::node::{Ballot, Extended, Found, Holder, Memory, PartEnded, Voted, Waiter, Window};
 use crate::round::{Message, NodeReply};
-use lock::fence::{Fence, Token};
+use lock::fence::{Token, TokenGenerator};
 use lock::lease::{Deadline, Ttl};
 use lock::name::Lock;
 use lock::record::{Owner, Record};
-use lock::rules::{Put, Requester, Write};
+use lock::rules::{GrantWrite, RecordWrite, Requester};
 use lock::time::{MonotonicMillis, Now, UnixMicros, UnixMillis};
 use std::hash::{Hash, Hasher};
 
@@ -84,7 +84,7 @@ impl Node {
         Some(Hold {
             owner: record.owner.bytes()[0],
             attempt: record
-                .request
+                .request_id
                 .and_then(Attempt::of_request)
                 .expect("an attempt"),
             token: record.token,
@@ -147,15 +147,15 @@ impl Node {
             _ => ballot.as_acquire().requester(),
         };
         let key = self.key.clone();
-        let state = key.state(sender.owner, requester.request);
+        let state = key.state(sender.owner, requester.request_id);
         let found = found(&state, now);
         let holder = |token| Holder {
             owner,
             token,
             of_share: key.request_of_share(sender.owner),
         };
-        let mut fence = Fence::default();
-        fence.begin(UnixMicros(self.highest));
+        let mut fence = TokenGenerator::default();
+        fence.raise_floor_to_now(UnixMicros(self.highest));
         let is = |rule| fault == Some(rule);
         let has_ended = self.ended & bit(attempt) != 0 && !is(Fault::ForgetsEnds);
         if is(Fault::TrustsClock) || is(Fault::Shortens) {
@@ -232,7 +232,7 @@ impl Node {
             return NodeReply::Refused;
         };
         if is_seen {
-            let next = fence.mint_from(LOCK, Token::MIN, found.now.wall);
+            let next = fence.mint_for_vote(LOCK, Token::MIN, found.now.wall);
             self.highest = next.expect("far from the end").get() - 1;
         }
         NodeReply::Granted(token)
@@ -242,7 +242,7 @@ impl Node {
     fn write(&mut self, owner: u8, ballot: &Ballot<'_>, voted: Voted) -> Option<Token> {
         match voted {
             Voted::Granted(token, write) | Voted::Settled(token, write) => {
-                let request = ballot.as_acquire().request.expect("an id");
+                let request = ballot.as_acquire().request_id.expect("an id");
                 self.key.grant(owner, request, token, &write);
                 Some(token)
             }
@@ -271,15 +271,15 @@ fn attempt_of(message: Message) -> Attempt {
 fn settled(ballot: &Ballot<'_>, token: Token, until: u32) -> Voted {
     let value = Record {
         token,
-        holds: 1,
-        request: ballot.as_acquire().request,
+        hold_count: 1,
+        request_id: ballot.as_acquire().request_id,
         owner: ballot.owner,
     };
-    let put = Put {
+    let put = RecordWrite {
         value: value.encode(),
         deadline: Some(Deadline(AHEAD + i64::from(until))),
     };
-    Voted::Settled(token, Write::Record(put))
+    Voted::Settled(token, GrantWrite::Record(put))
 }
 
 /// Builds the node's input for a lock in `state` that has no single-server waiters.

@@ -4,11 +4,11 @@
 use super::key::Key;
 use crate::attempt::Attempt;
 use crate::node::{Ballot, Extended, Found, Holder, Node, PartEnded, Voted, Window};
-use lock::fence::{Fence, Token};
+use lock::fence::{Token, TokenGenerator};
 use lock::lease::{Deadline, Ttl};
 use lock::name::Lock;
 use lock::record::{Owner, Record, RequestId};
-use lock::rules::{Hold, LockState, Remainder, Requester, Write};
+use lock::rules::{GrantWrite, Hold, LockState, Requester, StateAfterRelease};
 use lock::time::{MonotonicMicros, MonotonicMillis, Now, UnixMicros, UnixMillis};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -152,7 +152,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 /// Executes a message on the real node logic, and applies the result to `key`. Returns the token in the reply, or 0 for
 /// a refusal. A successful renewal or release returns `token * 100 + attempt`.
-fn play(key: &mut Key, fence: &mut Fence, node: &mut Node, step: &Step, now: Now) -> u64 {
+fn play(key: &mut Key, fence: &mut TokenGenerator, node: &mut Node, step: &Step, now: Now) -> u64 {
     let name = [step.owner];
     let owner = Owner::new(&name).expect("in range");
     let ttl = Ttl::from_millis(step.ttl).expect("in range");
@@ -162,9 +162,9 @@ fn play(key: &mut Key, fence: &mut Fence, node: &mut Node, step: &Step, now: Now
     let request = id.as_request();
     let before = key.clone();
     let state = before.state(step.owner, request);
-    assert_eq!(ballot.as_acquire().requester().request, request);
+    assert_eq!(ballot.as_acquire().requester().request_id, request);
     let found = found(&state, now);
-    let of_owner = before.state(step.owner, Requester::of(owner).request);
+    let of_owner = before.state(step.owner, Requester::of(owner).request_id);
     let found_by_owner = Found {
         state: &of_owner,
         ..found
@@ -301,7 +301,7 @@ fn expect(model: &mut Model, step: &Step, now: Now) -> u64 {
 proptest! {
     #[test]
     fn node_matches_reference_model_on_random_messages(steps in prop::collection::vec(step(), 1..80)) {
-        let (mut key, mut fence, mut model) = (Key::default(), Fence::default(), Model::default());
+        let (mut key, mut fence, mut model) = (Key::default(), TokenGenerator::default(), Model::default());
         let mut node = Node::default();
         let (mut monotonic, mut ahead) = (100, 100);
         for step in steps {
@@ -320,7 +320,7 @@ proptest! {
             for owner in 0..3 {
                 let name = [owner];
                 let name = Owner::new(&name).expect("in range");
-                let own = key.state(owner, None).own(name);
+                let own = key.state(owner, None).hold_of(name);
                 let own = own.map(|own| (own.token.map(Token::get), own.deadline));
                 let hold = model.holds.get(&owner);
                 let hold = hold.map(|hold| (Some(hold.token), Some(Deadline(hold.until))));
@@ -347,8 +347,8 @@ fn ballot(is_shared: bool) -> Ballot<'static> {
 fn record(id: Option<&[u8]>, holds: u64) -> Vec<u8> {
     let record = Record {
         token: token(5),
-        holds,
-        request: id.map(|id| RequestId::new(id).expect("in range")),
+        hold_count: holds,
+        request_id: id.map(|id| RequestId::new(id).expect("in range")),
         owner: Owner::new(b"o").expect("in range"),
     };
     record.encode().to_vec()
@@ -371,7 +371,7 @@ const NOW: Now = Now {
 
 #[test]
 fn node_refuses_to_vote_for_or_restore_a_free_lock_that_has_waiters() {
-    let (mut node, mut fence) = (Node::default(), Fence::default());
+    let (mut node, mut fence) = (Node::default(), TokenGenerator::default());
     let window = Window {
         at: NOW.monotonic.as_millis(),
         within: 1,
@@ -391,7 +391,7 @@ fn node_refuses_to_vote_for_or_restore_a_free_lock_that_has_waiters() {
 
 #[test]
 fn node_messages_do_not_change_a_hold_that_their_attempt_did_not_create() {
-    let (mut node, mut fence) = (Node::default(), Fence::default());
+    let (mut node, mut fence) = (Node::default(), TokenGenerator::default());
     let ballot = ballot(false);
     for value in [
         record(None, 1),
@@ -420,24 +420,24 @@ fn node_messages_do_not_change_a_hold_that_their_attempt_did_not_create() {
 
 #[test]
 fn changing_the_token_keeps_the_reentry_count_and_undoing_the_vote_frees_the_lock() {
-    let (mut node, mut fence) = (Node::default(), Fence::default());
+    let (mut node, mut fence) = (Node::default(), TokenGenerator::default());
     let ballot = ballot(false);
     let value = record(Some(ID), 3);
     let state = LockState::Exclusive(Hold::of_string(&value, Some(Deadline(1_005))));
     let found = found(&state, NOW);
     let settled = node.settle(&found, &ballot, (token(5), token(4)), &mut fence);
-    let Voted::Settled(to, Write::Record(put)) = settled else {
+    let Voted::Settled(to, GrantWrite::Record(put)) = settled else {
         panic!("{settled:?}");
     };
     assert_eq!((to, put.deadline), (token(4), Some(Deadline(1_010))));
     assert_eq!(put.value.as_slice(), b"lk1r:4:3:18:q:0000000000000007:o");
     let unvoted = node.unvote(&found, ballot.owner, Attempt(7), None);
-    assert_eq!(unvoted, Some((Some(token(5)), Remainder::Free)));
+    assert_eq!(unvoted, Some((Some(token(5)), StateAfterRelease::Free)));
 }
 
 #[test]
 fn repeated_vote_and_renewal_add_no_expiry_to_a_lock_without_a_ttl() {
-    let (mut node, mut fence) = (Node::default(), Fence::default());
+    let (mut node, mut fence) = (Node::default(), TokenGenerator::default());
     let ballot = ballot(false);
     let value = record(Some(ID), 1);
     let state = LockState::Exclusive(Hold::of_string(&value, None));
@@ -452,7 +452,7 @@ fn repeated_vote_and_renewal_add_no_expiry_to_a_lock_without_a_ttl() {
 /// if the wall clock jumped forward.
 #[test]
 fn node_refuses_other_votes_for_whole_lease_when_key_expires_early() {
-    let (mut node, mut fence) = (Node::default(), Fence::default());
+    let (mut node, mut fence) = (Node::default(), TokenGenerator::default());
     let first = ballot(false);
     let free = found(&LockState::Free, NOW);
     let voted = node.vote(&free, &first, token(5), None, &mut fence);
@@ -486,8 +486,13 @@ fn request_to_restore_a_missing_hold_is_accepted_only_inside_its_time_window() {
             within: 5,
         };
         let found = found(&LockState::Free, Now { monotonic, ..NOW });
-        let voted =
-            Node::default().relock(&found, &ballot, token(5), window, &mut Fence::default());
+        let voted = Node::default().relock(
+            &found,
+            &ballot,
+            token(5),
+            window,
+            &mut TokenGenerator::default(),
+        );
         assert_eq!(voted != Voted::Refused, is_open, "{now}");
     }
 }

@@ -2,7 +2,7 @@
 //! connection, syncs if it wrote anything, and only then replies.
 
 use super::key::Key;
-use lock::fence::{Fence, Token};
+use lock::fence::{Token, TokenGenerator};
 use lock::lease::Ttl;
 use lock::name::Lock;
 use lock::record::Owner;
@@ -47,7 +47,7 @@ pub(super) struct Server {
     /// The unread commands of each coordinator.
     pub(super) inputs: BTreeMap<usize, VecDeque<Command>>,
     keys: BTreeMap<String, Key>,
-    fence: Fence,
+    fence: TokenGenerator,
     /// Output that is held back until the fsync ends at `busy_until`.
     outputs: Vec<Output>,
     busy_until: u64,

@@ -1,5 +1,5 @@
-//! For each failover safety [`Rule`], a sequence of events that leads to two holders or a falling token if the rule is
-//! disabled.
+//! For each failover safety [`SafetyRule`], a sequence of events that leads to two holders or a falling token if the
+//! rule is disabled.
 
 use super::world::Step::{
     self, Acquire, AcquireAndFollow, AskFrozen, Cut, Disconnect, Fetch, Follow, Freeze, LateAcks,
@@ -7,7 +7,7 @@ use super::world::Step::{
     ThawAndCount, Wait,
 };
 use super::world::{LAG, Layout, QUIET, TTL};
-use crate::failover::rule::Rule;
+use crate::failover::rule::SafetyRule;
 
 pub(super) const THREE: Layout = Layout {
     servers: 3,
@@ -36,7 +36,7 @@ pub(super) fn hand_over(old: usize, new: usize) -> Vec<Step> {
     ]
 }
 
-type Example = (Rule, Layout, Vec<Step>);
+type Example = (SafetyRule, Layout, Vec<Step>);
 
 pub(super) fn all() -> Vec<Example> {
     [of_proofs(), of_returns(), of_stalls()].concat()
@@ -56,7 +56,7 @@ fn of_stalls() -> Vec<Example> {
     for (before, thaw) in [(&[][..], Thaw(0)), (&[], ThawAndCount(0)), (lost, Thaw(0))] {
         let woken = &[thaw, LateAcks(0)];
         add(
-            Rule::Stall,
+            SafetyRule::Stall,
             SHARD,
             &[held, before, &[Freeze(0)], replaced, woken, renewed],
         );
@@ -66,17 +66,17 @@ fn of_stalls() -> Vec<Example> {
     let asked = &[Freeze(0), AskFrozen(2)];
     let woken = &[Thaw(0), LateRequests(0)];
     add(
-        Rule::FreshRequest,
+        SafetyRule::FreshRequest,
         SHARD,
         &[held, asked, replaced, woken, renewed],
     );
     add(
-        Rule::FreshRequest,
+        SafetyRule::FreshRequest,
         THREE,
         &[held, asked, replaced, woken, renewed],
     );
     add(
-        Rule::FreshRequest,
+        SafetyRule::FreshRequest,
         THREE,
         &[held, lost, asked, replaced, woken, renewed],
     );
@@ -92,7 +92,11 @@ fn of_stalls() -> Vec<Example> {
         LateRequests(2),
     ];
     let renewed = &[Renew(2), Wait(QUIET - 5_000), Acquire(1)];
-    add(Rule::Stall, THREE, &[held, promoted, replaced, renewed]);
+    add(
+        SafetyRule::Stall,
+        THREE,
+        &[held, promoted, replaced, renewed],
+    );
     let returned = &[
         Wait(QUIET),
         Acquire(1),
@@ -100,7 +104,11 @@ fn of_stalls() -> Vec<Example> {
         Wait(2_000),
         Acquire(2),
     ];
-    add(Rule::FreshCountdown, THREE, &[promoted, replaced, returned]);
+    add(
+        SafetyRule::FreshCountdown,
+        THREE,
+        &[promoted, replaced, returned],
+    );
     all
 }
 
@@ -113,14 +121,14 @@ fn of_returns() -> Vec<Example> {
     let returned = &[Follow(2, 0), Wait(2_000), Acquire(0)];
 
     // In the next six histories, server 1 grants the lock after replacing server 0. Server 0 must not grant it too.
-    add(Rule::LostMajority, &[replaced, granted, returned]);
-    add(Rule::ThirdServer, &[replaced, granted, returned]);
+    add(SafetyRule::LostMajority, &[replaced, granted, returned]);
+    add(SafetyRule::ThirdServer, &[replaced, granted, returned]);
     add(
-        Rule::RestartedPrimary,
+        SafetyRule::RestartedPrimary,
         &[replaced, granted, &[Recover(0)], returned],
     );
     add(
-        Rule::ShortBreak,
+        SafetyRule::ShortBreak,
         &[
             &[Save(2)],
             replaced,
@@ -130,20 +138,20 @@ fn of_returns() -> Vec<Example> {
         ],
     );
     add(
-        Rule::FreshAcknowledgement,
+        SafetyRule::FreshAcknowledgement,
         &[replaced, granted, &[LateAcks(0), Acquire(0)]],
     );
     let woken = &[Thaw(0), Follow(2, 0), Wait(5_000), Acquire(0)];
-    add(Rule::Stall, &[&[Freeze(0)], replaced, granted, woken]);
+    add(SafetyRule::Stall, &[&[Freeze(0)], replaced, granted, woken]);
 
     // In the next three histories, primary 0 grants the lock and is then replaced by server 1, where the holder renews
     // its lease. Server 0 never receives the renewal, so its copy of the lock expires while the lock is still held.
     // Server 0 must not grant the lock again, nor may server 2 after taking over from it (`vouched`).
     let held = &[Acquire(0), Sync(1), Sync(2)];
     let renewed = &[Wait(TTL - 2_000), Renew(1)];
-    add(Rule::OwnHistory, &[held, replaced, renewed, returned]);
+    add(SafetyRule::OwnHistory, &[held, replaced, renewed, returned]);
     add(
-        Rule::NoOldSnapshot,
+        SafetyRule::NoOldSnapshot,
         &[&[Save(2)], held, replaced, renewed, &[Restore(2)], returned],
     );
     let vouched = &[
@@ -155,7 +163,7 @@ fn of_returns() -> Vec<Example> {
         Wait(2_000),
         Acquire(2),
     ];
-    add(Rule::NoStrangers, &[held, replaced, renewed, vouched]);
+    add(SafetyRule::NoStrangers, &[held, replaced, renewed, vouched]);
 
     // Server 1 replaces server 0. Replica 2 returns to server 0, which starts to wait for server 1's leases to expire.
     // The replica then goes back to server 1, which lets server 1 grant the lock. When the replica returns again,
@@ -168,7 +176,7 @@ fn of_returns() -> Vec<Example> {
         Wait(2 * QUIET),
     ];
     add(
-        Rule::WholeQuietTime,
+        SafetyRule::WholeQuietTime,
         &[replaced, wavered, &[Acquire(1)], returned],
     );
 
@@ -177,7 +185,7 @@ fn of_returns() -> Vec<Example> {
     // when replica 2 returns.
     let restarted = &[Cut(1), Restart(0), Wait(QUIET + 1_000)];
     add(
-        Rule::UnseenServer,
+        SafetyRule::UnseenServer,
         &[restarted, replaced, granted, returned],
     );
     all
@@ -191,9 +199,9 @@ fn of_proofs() -> Vec<Example> {
 
     // Server 0 grants the lock, and fails over to server 1 before the grant is replicated. The lock looks free on
     // server 1, so server 1 must keep grants paused.
-    add(Rule::WholeHistory, THREE, &[&[Acquire(0)], planned]);
+    add(SafetyRule::WholeHistory, THREE, &[&[Acquire(0)], planned]);
     add(
-        Rule::NoTransaction,
+        SafetyRule::NoTransaction,
         THREE,
         &[&[Promote(1), AcquireAndFollow(0, 1)], carry],
     );
@@ -205,15 +213,15 @@ fn of_proofs() -> Vec<Example> {
         unprotected: Some(2),
         ..THREE
     };
-    add(Rule::NotQuiet, THREE, &[lossy, &hand_over(2, 1)]);
-    add(Rule::MaxTtl, unprotected, &[lossy, &hand_over(2, 1)]);
+    add(SafetyRule::NotQuiet, THREE, &[lossy, &hand_over(2, 1)]);
+    add(SafetyRule::MaxTtl, unprotected, &[lossy, &hand_over(2, 1)]);
 
     // Server 0 fails over to server 2, which grants the lock. Server 1 is then promoted without that grant. Server 0's
     // proof that no lock is missing must be valid only for server 2, or server 1 would grant the lock again.
     let first = &hand_over(0, 2);
-    add(Rule::Addressee, THREE, &[first, planned]);
+    add(SafetyRule::Addressee, THREE, &[first, planned]);
     add(
-        Rule::OneSuccessor,
+        SafetyRule::OneSuccessor,
         THREE,
         &[first, &[Promote(1), Follow(2, 1), Sync(0)], carry],
     );
@@ -225,7 +233,7 @@ fn of_proofs() -> Vec<Example> {
     // - `with_new`: the rival's replica is server 1, which misses a renewal on the rival.
     let with_old = &[Cut(1), Promote(2), Follow(0, 2), Wait(QUIET - LAG)];
     add(
-        Rule::OnePrimary,
+        SafetyRule::OnePrimary,
         THREE,
         &[with_old, planned, &[Wait(LAG), Acquire(2)]],
     );
@@ -240,12 +248,12 @@ fn of_proofs() -> Vec<Example> {
     let with_new = &[Promote(2), Follow(1, 2), Wait(TTL - 1_000), Renew(2)];
     let expired = &[Wait(1_000), Acquire(1)];
     add(
-        Rule::SameHistory,
+        SafetyRule::SameHistory,
         THREE,
         &[held, with_new, planned, expired],
     );
     add(
-        Rule::Synced,
+        SafetyRule::Synced,
         THREE,
         &[held, with_new, &[Restore(1)], planned, expired],
     );
@@ -256,25 +264,33 @@ fn of_proofs() -> Vec<Example> {
     let grant = &[Wait(QUIET), Acquire(2)];
     let join = &[Follow(3, 1)];
     add(
-        Rule::Majority,
+        SafetyRule::Majority,
         FIVE,
         &[rival, planned, grant, join, &[Acquire(1)]],
     );
-    add(Rule::ShortGap, FIVE, &[rival, planned, grant, join, carry]);
-    add(Rule::LagMargin, FIVE, &[rival, grant, planned, join, carry]);
+    add(
+        SafetyRule::ShortGap,
+        FIVE,
+        &[rival, planned, grant, join, carry],
+    );
+    add(
+        SafetyRule::LagMargin,
+        FIVE,
+        &[rival, grant, planned, join, carry],
+    );
 
     // The old primary (0) or the new one (1) is frozen while server 2 takes over replicas 3 and 4 and grants the lock.
     // On waking, the frozen server still counts the replicas that have left. It must not take that stale count as
     // evidence that there was no other primary, or server 1 would grant the lock again.
     let wake = &[Thaw(0), Wait(5_000)];
     add(
-        Rule::FreshMajority,
+        SafetyRule::FreshMajority,
         FIVE,
         &[&[Freeze(0)], rival, grant, wake, planned, join, carry],
     );
     let frozen = &[Promote(1), Follow(0, 1), Follow(3, 1), Freeze(1)];
     add(
-        Rule::Stall,
+        SafetyRule::Stall,
         FIVE,
         &[frozen, &[Fetch(0)], rival, grant, &[Thaw(1)], carry],
     );
@@ -286,12 +302,12 @@ fn of_proofs() -> Vec<Example> {
         ..THREE
     };
     add(
-        Rule::Clocks,
+        SafetyRule::Clocks,
         ahead([0, 5_000, 0, 0, 0]),
         &[&[Acquire(0), Wait(TTL - 4_000)], planned],
     );
     add(
-        Rule::Tokens,
+        SafetyRule::Tokens,
         ahead([400, 0, 0, 0, 0]),
         &[&[Acquire(0), Release(0), Sync(1)], planned],
     );

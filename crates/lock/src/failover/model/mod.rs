@@ -7,7 +7,7 @@
 mod counter_examples;
 mod world;
 
-use super::rule::{REMOVED, Rule};
+use super::rule::{REMOVED, SafetyRule};
 use counter_examples::{FIVE, SHARD, THREE, hand_over};
 use fastrand::Rng;
 use std::env;
@@ -120,7 +120,7 @@ fn removing_any_failover_rule_causes_two_holders_or_a_falling_token() {
     for (rule, layout, steps) in counter_examples::all() {
         assert!(run(layout, &steps).is_ok(), "with {rule:?}: {steps:?}");
         let expected = match rule {
-            Rule::Tokens => Violation::TokenFell,
+            SafetyRule::Tokens => Violation::TokenFell,
             _ => Violation::TwoHolders,
         };
         REMOVED.set(Some(rule));

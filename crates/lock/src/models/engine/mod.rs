@@ -1,7 +1,7 @@
 //! Compares the engine with a naive model, on random histories of several locks.
 //!
-//! The real engine runs over a [`Memory`] keyspace. `Model` keeps its waiters in a `Vec`, and scans it for every
-//! decision.
+//! The real engine runs over a [`MemoryKeyspace`] keyspace. `Model` keeps its waiters in a `Vec`, and scans it for
+//! every decision.
 
 use crate::deadlock::MAX_STEPS;
 use crate::delivery::{Grant, WaitResult};
@@ -9,13 +9,13 @@ use crate::engine::{Caller, Engine, Outcome, Request, Timeout, Wait};
 use crate::fence::Token;
 use crate::keyspace::Keyspace;
 use crate::lease::{Deadline, Ttl};
-use crate::memory::{Memory, Value};
+use crate::memory::{MemoryKeyspace, Value};
 use crate::name::Lock;
 use crate::permits::Permits;
-use crate::queue::{Client, Limits};
+use crate::queue::{Client, WaitLimits};
 use crate::record::{Owner, RequestId};
 use crate::refusal::Refusal;
-use crate::rules::{Acquire, Done, Mode};
+use crate::rules::{Acquire, HoldUpdate, Mode};
 use crate::time::{MonotonicMicros, Now, UnixMicros};
 use crate::watchdog::ClientId;
 use proptest::prelude::*;
@@ -30,7 +30,7 @@ const OWNERS: [&str; 5] = ["a", "b", "c", "d", "e"];
 /// The longest TTL of a generated request, which also serves as `lock.max-ttl`. Some generated `QUEUE` durations are
 /// longer, so that capping a lease is tested too.
 const MAX_TTL: u64 = 39;
-const LIMITS: Limits = Limits {
+const LIMITS: WaitLimits = WaitLimits {
     total: 9,
     per_lock: 5,
     per_user: 100,
@@ -216,7 +216,7 @@ impl Client for Blocked {
             }
             WaitResult::NotGranted => inbox.told.push(Delivered::NotGranted(self.id)),
             WaitResult::Queued => inbox.told.push(Delivered::Queued(self.id)),
-            WaitResult::Refused(Refusal::OtherPermits(_)) => {
+            WaitResult::Refused(Refusal::PermitsMismatch(_)) => {
                 inbox.told.push(Delivered::OtherPermits(self.id));
             }
             WaitResult::Refused(Refusal::Ended) => inbox.told.push(Delivered::Ended(self.id)),
@@ -278,7 +278,7 @@ enum Reply {
 /// The engine with its keys.
 struct Server {
     engine: Engine<Blocked>,
-    keys: Memory,
+    keys: MemoryKeyspace,
     inbox: Rc<RefCell<Inbox>>,
     /// Whether requests ask the watchdog to renew their leases.
     watches: bool,
@@ -290,7 +290,7 @@ impl Default for Server {
         engine.limits = LIMITS;
         Self {
             engine,
-            keys: Memory::default(),
+            keys: MemoryKeyspace::default(),
             inbox: Rc::default(),
             watches: false,
         }
@@ -308,27 +308,27 @@ impl Server {
     ) -> Result<Outcome, Refusal> {
         let (request, channel) = (params.request.map(|id| [id]), id.to_be_bytes());
         let request = Request {
-            asked: Acquire {
+            acquire: Acquire {
                 owner: owner(params.owner),
                 ttl: Ttl::from_millis(params.ttl).expect("in range"),
-                request: request
+                request_id: request
                     .as_ref()
                     .map(|id| RequestId::new(id).expect("in range")),
                 mode: params.mode,
-                granted: None,
+                earlier_token: None,
             },
             wait: match params.wait_kind {
                 WaitKind::No => Wait::No,
                 WaitKind::Block(ms) => Wait::Block(timeout(ms)),
-                WaitKind::GiveUp => Wait::GiveUp,
-                WaitKind::Keep(keep_ms, poll) => Wait::Keep {
+                WaitKind::GiveUp => Wait::LeaveQueue,
+                WaitKind::Keep(keep_ms, poll) => Wait::Queue {
                     keep_ms,
                     channel: Some(&channel),
                     poll: poll.map(|ms| timeout(Some(ms))),
                 },
             },
-            watch: self.watches,
-            held_by: token,
+            wants_watchdog: self.watches,
+            reentry_token: token,
             is_out_of_memory: false,
         };
         let locks: Vec<[u8; 1]> = params.locks.iter().map(|lock| [*lock]).collect();
@@ -349,17 +349,17 @@ impl Server {
             Ok(Outcome::Granted(_)) => Reply::Granted,
             Ok(Outcome::Busy) => Reply::Busy,
             Ok(Outcome::Queued) => Reply::Queued,
-            Ok(Outcome::Waits) => Reply::Waits,
+            Ok(Outcome::Blocked) => Reply::Waits,
             Err(Refusal::Deadlock(_)) => Reply::Deadlock,
-            Err(Refusal::QueueFull(_) | Refusal::OwnerWaits) => Reply::QueueFull,
+            Err(Refusal::QueueFull(_) | Refusal::TooManyOwnerWaits) => Reply::QueueFull,
             Err(Refusal::Ended) => Reply::Ended,
-            Err(Refusal::OtherPermits(_)) => Reply::OtherPermits,
+            Err(Refusal::PermitsMismatch(_)) => Reply::OtherPermits,
             Err(Refusal::Quiet(_)) => Reply::Quiet,
             Err(refusal) => panic!("{refusal:?}"),
         }
     }
 
-    fn release(&mut self, lock: u8, name: &str, now: Now) -> Done {
+    fn release(&mut self, lock: u8, name: &str, now: Now) -> HoldUpdate {
         let lock = Lock {
             db: 0,
             key: &[lock],
@@ -374,8 +374,8 @@ impl Server {
             db: 0,
             key: &[lock],
         };
-        if let Some(name) = self.engine.waits.name(lock) {
-            self.engine.waits.mark(name, is_deleted);
+        if let Some(name) = self.engine.waits.contended_name(lock) {
+            self.engine.waits.on_key_changed(name, is_deleted);
         }
     }
 
@@ -396,12 +396,12 @@ impl Server {
             let grants = mem::take(&mut self.inbox.borrow_mut().grants);
             for grant in grants {
                 grant.mark_delivered();
-                self.engine.delivered(grant, || true);
+                self.engine.on_grant_reply_freed(grant, || true);
             }
             if self.next_due(now) != Some(0) {
                 return;
             }
-            self.engine.time_out(now);
+            self.engine.time_out_waiters(now);
             assert!(self.engine.run_timers(&mut self.keys, now));
         }
         panic!("something stays due");
@@ -967,7 +967,7 @@ impl Pair {
                         }
                     }
                     self.model.settle(lock);
-                    prop_assert_eq!(self.server.release(lock, name, now), Done::Yes);
+                    prop_assert_eq!(self.server.release(lock, name, now), HoldUpdate::Applied);
                 }
             }
             Op::Renew(lock, index, ttl) => {
@@ -979,11 +979,11 @@ impl Pair {
                     let holder = &mut holders[index];
                     holder.until = wall + i64::from(ttl);
                     self.model.unclaimed.remove(&holder.grant);
-                    let lease = crate::engine::Lease {
+                    let lease = crate::engine::RenewRequest {
                         owner: owner(holder.owner),
                         ttl: Ttl::from_millis(ttl.into()).expect("in range"),
                         token: None,
-                        watch: false,
+                        wants_watchdog: false,
                     };
                     let lock = Lock {
                         db: 0,
@@ -996,7 +996,7 @@ impl Pair {
                         ..
                     } = &mut self.server;
                     let renewed = engine.renew(keys, lock, &lease, now, &TestCaller { id, inbox });
-                    prop_assert_eq!(renewed, Ok(Done::Yes));
+                    prop_assert_eq!(renewed, Ok(HoldUpdate::Applied));
                 }
             }
             Op::Delete(lock) => {
@@ -1038,10 +1038,10 @@ impl Pair {
                     } else {
                         waiters.remove(place);
                     }
-                    let gone = self.server.engine.client_gone(id, now);
+                    let gone = self.server.engine.on_client_gone(id, now);
                     let gone = gone.map(|(client, is_kept)| (client.id, is_kept));
                     prop_assert_eq!(gone, Some((id, is_kept)));
-                    prop_assert!(self.server.engine.client_gone(id, now).is_none());
+                    prop_assert!(self.server.engine.on_client_gone(id, now).is_none());
                 }
             }
             Op::Pass(ms) => {
@@ -1051,13 +1051,13 @@ impl Pair {
             Op::SetClock(ms) => self.model.wall += i64::from(ms),
             Op::Flush => {
                 self.server.keys.keys.clear();
-                self.server.engine.waits.mark_all();
+                self.server.engine.waits.schedule_recheck_of_all();
                 self.model.holders.clear();
             }
             Op::Quiet(ms) => {
                 let quiet = &mut self.server.engine.quiet;
                 quiet.begin(ms.into(), 0, now.monotonic.as_millis());
-                self.model.quiet_until = self.model.monotonic + quiet.left(now);
+                self.model.quiet_until = self.model.monotonic + quiet.left_ms(now);
             }
         }
         Ok(())
@@ -1129,7 +1129,7 @@ impl Pair {
                     .keys
                     .state(lock, requester, now.wall.as_millis());
                 let lease = state.ok().and_then(|state| {
-                    Some((state.own(owner(name))?.deadline, state.own_permits()))
+                    Some((state.hold_of(owner(name))?.deadline, state.own_permits()))
                 });
                 let holder = holders.iter().find(|holder| holder.owner == name);
                 let expected = holder.map(|holder| (Some(Deadline(holder.until)), holder.permits));
@@ -1162,7 +1162,7 @@ fn check_with_steps(
     }
     // Removing all waiters must leave the wait table empty.
     while pair.server.engine.waits.take_any().is_some() {}
-    prop_assert!(pair.server.engine.waits.holds_nothing());
+    prop_assert!(pair.server.engine.waits.has_no_entries());
     Ok(())
 }
 

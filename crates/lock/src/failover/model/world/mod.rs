@@ -1,4 +1,5 @@
-//! Simulates one lock on servers that replicate as Redis does, using the real `Failover`, `Quiet` and `Fence`.
+//! Simulates one lock on servers that replicate as Redis does, using the real `FailoverState`, `QuietTime` and
+//! `TokenGenerator`.
 //!
 //! The failover rules rely on the assumptions in `docs/reference/guarantees.md`. A comment with "Assumption:" marks code that
 //! keeps the simulation within those assumptions.
@@ -6,11 +7,11 @@
 mod roles;
 
 use crate::failover::{
-    Failover, MAX_CLOCK_OFFSET_MS, Position, Proof, Replication, ReplicationId, Timing,
-    may_count_down,
+    FailoverState, FailoverTiming, MAX_CLOCK_OFFSET_MS, Proof, ReplicationId, ReplicationPosition,
+    ReplicationState, may_start_quiet_countdown,
 };
-use crate::fence::{Fence, Token};
-use crate::quiet::{Quiet, STALL_US};
+use crate::fence::{Token, TokenGenerator};
+use crate::quiet::{QuietTime, STALL_US};
 use crate::time::{MonotonicMillis, Now, UnixMicros};
 use std::mem;
 
@@ -93,8 +94,8 @@ struct Data {
 }
 
 impl Data {
-    fn position(self) -> Position {
-        Position {
+    fn position(self) -> ReplicationPosition {
+        ReplicationPosition {
             id: ReplicationId::parse(&format!("{:040}", self.history)).expect("40 digits"),
             offset: self.offset,
         }
@@ -123,7 +124,7 @@ struct Server {
     /// After a stall, the replicas that this primary has heard from since. `None` once they are a majority.
     heard_since_stall: Option<[bool; 5]>,
     /// The position in each replica's unread `PSYNC`.
-    unread_requests: [Option<Position>; 5],
+    unread_requests: [Option<ReplicationPosition>; 5],
     /// In a cluster, the configuration epoch of this primary, or of the one that this replica follows.
     epoch: u64,
     data: Data,
@@ -141,9 +142,9 @@ struct Server {
     last_contact: Option<Ack>,
     /// Whether this primary had enough replicas when it last counted them. The value can be stale after a freeze.
     has_majority: bool,
-    failover: Failover,
-    quiet: Quiet,
-    fence: Fence,
+    failover: FailoverState,
+    quiet: QuietTime,
+    fence: TokenGenerator,
 }
 
 impl Server {
@@ -325,7 +326,7 @@ impl World {
                 && server.heard_since_stall.is_some()
                 && let Some(from) = server.unread_requests[replica].take()
             {
-                server.failover.isolation.asked_to_sync(Some(from), now);
+                server.failover.isolation.on_sync_request(Some(from), now);
                 server.acks[replica] = Some(Ack {
                     time: self.time,
                     offset: 0,
@@ -354,10 +355,10 @@ impl World {
         }
     }
 
-    fn timing(&self) -> Timing {
-        Timing {
+    fn timing(&self) -> FailoverTiming {
+        FailoverTiming {
             quiet_ms: TTL + LAG,
-            lag_ms: LAG,
+            max_replica_lag_ms: LAG,
             needed_replicas: self.layout.servers as u64 / 2,
         }
     }
@@ -366,28 +367,31 @@ impl World {
         let (now, timing) = (self.now(at), self.timing());
         let server = &mut self.servers[at];
         server.quiet.heartbeat(true, now);
-        let seen = Replication {
-            end: server.data.position(),
-            acknowledged: server.acks.iter().flatten().map(|ack| ack.offset).collect(),
-            needed: self.layout.servers / 2,
-            has_majority: server.has_majority,
+        let seen = ReplicationState {
+            position: server.data.position(),
+            acknowledged_offsets: server.acks.iter().flatten().map(|ack| ack.offset).collect(),
+            needed_replicas: self.layout.servers / 2,
+            has_needed_replicas: server.has_majority,
             is_in_cluster: self.layout.is_cluster,
         };
-        server.quiet.doubt = server.failover.isolation.review(&seen, || timing, now);
+        server.quiet.doubt = server
+            .failover
+            .isolation
+            .update_doubt(&seen, || timing, now);
         server.asks_replicas = server.quiet.doubt.is_some() && seen.has_enough_connections();
         if server.quiet.doubt.is_none() && server.has_majority {
-            let mut offsets = seen.acknowledged;
+            let mut offsets = seen.acknowledged_offsets;
             offsets.sort_unstable();
             server.last_contact = Some(Ack {
                 time: self.time,
-                offset: offsets[offsets.len() - seen.needed],
+                offset: offsets[offsets.len() - seen.needed_replicas],
             });
         }
         if server.has_majority {
-            if may_count_down(server.quiet, now) {
-                server.quiet.resume(now.monotonic.as_millis());
+            if may_start_quiet_countdown(server.quiet, now) {
+                server.quiet.start_countdown(now.monotonic.as_millis());
             }
-            server.failover.saw_majority(server.quiet, now);
+            server.failover.record_enough_replicas(server.quiet, now);
         }
     }
 
@@ -396,7 +400,7 @@ impl World {
     }
 
     pub(super) fn is_quiet(&self, at: usize) -> bool {
-        self.servers[at].quiet.left(self.now(at)) > 0
+        self.servers[at].quiet.left_ms(self.now(at)) > 0
     }
 
     pub(super) fn renews(&self, at: usize) -> bool {

@@ -1,8 +1,8 @@
 //! The steps that change a server's role or history: promotions, syncs, restarts and proofs.
 
 use super::{Ack, CRON, LAG, QUIET, Server, TTL, World};
-use crate::failover::{NewPrimary, OldPrimary, trusts_own_file};
-use crate::quiet::Quiet;
+use crate::failover::{NewPrimary, OldPrimary, trusts_own_aof};
+use crate::quiet::QuietTime;
 use std::mem;
 
 impl World {
@@ -11,7 +11,7 @@ impl World {
             self.begin_history(at);
             let (now, timing) = (self.now(at), self.timing());
             let server = &mut self.servers[at];
-            server.failover.promoted(timing, now);
+            server.failover.on_promotion(timing, now);
             server.epoch = self.histories;
             server.frozen_at = server.frozen_at.map(|_| self.time);
         }
@@ -35,17 +35,17 @@ impl World {
         if at == primary {
             return;
         }
-        let is_quiet = self.servers[at].quiet.left_without_doubt(self.now(at)) > 0;
+        let is_quiet = self.servers[at].quiet.left_ignoring_doubt(self.now(at)) > 0;
         self.drop_replicas(at);
         let epoch = self.servers[primary].epoch;
         let server = &mut self.servers[at];
         server.epoch = epoch;
         if server.follows.replace(primary) != Some(primary) {
             server.is_connected = false;
-            server.failover.demoted(OldPrimary {
-                end: server.data.position(),
+            server.failover.on_demotion(OldPrimary {
+                final_position: server.data.position(),
                 highest_token: server.fence.highest(),
-                is_quiet,
+                is_in_quiet_time: is_quiet,
                 has_max_ttl: self.layout.unprotected != Some(at),
                 is_in_transaction,
             });
@@ -56,7 +56,7 @@ impl World {
         server.last_contact = None;
         server.heard_since_stall = None;
         server.asks_replicas = false;
-        server.quiet = Quiet::default();
+        server.quiet = QuietTime::default();
         self.sync(at);
     }
 
@@ -92,7 +92,7 @@ impl World {
         }
         if !mem::replace(&mut replica.is_connected, true) {
             let from = Some(replica.data.position());
-            source.failover.isolation.asked_to_sync(from, now);
+            source.failover.isolation.on_sync_request(from, now);
         }
         // Syncing overwrites this replica's replication id. If the source is itself a replica, the old id is not
         // reported to a primary, so any evidence that this replica followed another primary is lost.
@@ -100,7 +100,7 @@ impl World {
             && (replica.has_forgotten || replica.data.history != source.data.history);
         replica.data = source.data;
         replica.epoch = source.epoch;
-        replica.failover.synced();
+        replica.failover.on_synced();
         if source.is_primary {
             source.acks[at] = Some(Ack {
                 time: self.time,
@@ -127,18 +127,18 @@ impl World {
         };
     }
 
-    /// Restarts a primary from its AOF. `trusts_own_file` may let it skip the pause on grants (the quiet time), unless
+    /// Restarts a primary from its AOF. `trusts_own_aof` may let it skip the pause on grants (the quiet time), unless
     /// the restart interrupted such a pause. A real server remembers an unfinished pause in a marker file.
     pub(super) fn recover(&mut self, at: usize) {
         if !self.servers[at].is_primary {
             return;
         }
-        let was_quiet = self.servers[at].quiet.left_without_doubt(self.now(at)) > 0;
+        let was_quiet = self.servers[at].quiet.left_ignoring_doubt(self.now(at)) > 0;
         let data = self.servers[at].data;
         self.restore(at);
         self.servers[at].data = data;
         self.begin_history(at);
-        if !was_quiet && trusts_own_file(self.timing().needed_replicas, self.layout.is_cluster) {
+        if !was_quiet && trusts_own_aof(self.timing().needed_replicas, self.layout.is_cluster) {
             self.servers[at].quiet.end();
         }
         self.count_replicas(at);
@@ -151,14 +151,17 @@ impl World {
     /// Asks the demoted server `at` for its [`Proof`] that its successor has every lock, and keeps the proof for a
     /// later `Present` step.
     ///
-    /// The successor in the proof is the first new primary that is passed to `Failover::follows`. A real server calls
-    /// `follows` soon after connecting, unless it is still loading data. The model delays the call until here, to test
-    /// the worst case: by now the server may be replicating a different primary's data.
+    /// The successor in the proof is the first new primary that is passed to `FailoverState::record_followed_primary`.
+    /// A real server calls `record_followed_primary` soon after connecting, unless it is still loading data. The model
+    /// delays the call until here, to test the worst case: by now the server may be replicating a different primary's
+    /// data.
     pub(super) fn fetch(&mut self, at: usize) {
         let now = self.now(at);
         let server = &mut self.servers[at];
-        server.failover.follows(server.data.position().id, now);
-        self.proof = server.failover.proof(now).ok().or(self.proof);
+        server
+            .failover
+            .record_followed_primary(server.data.position().id, now);
+        self.proof = server.failover.issue_proof(now).ok().or(self.proof);
     }
 
     pub(super) fn present(&mut self, at: usize) {
@@ -168,7 +171,7 @@ impl World {
         // With more than three servers, a third primary could renew the lease unnoticed by the old and the new one.
         // Assumption: planned failovers exclude this case. So the model does not present the proof if a third primary
         // made the latest renewal.
-        let is_third = |id| id != proof.end.id && id != proof.successor;
+        let is_third = |id| id != proof.final_position.id && id != proof.successor;
         if self.layout.servers > 3 && self.renewed_in.is_some_and(is_third) {
             return;
         }
@@ -176,11 +179,11 @@ impl World {
         let server = &mut self.servers[at];
         let new = NewPrimary {
             id: server.data.position().id,
-            inherited: server.inherited.position(),
+            inherited_position: server.inherited.position(),
         };
         if server
             .failover
-            .accept(&proof, new, &mut server.fence, now)
+            .verify_proof(&proof, new, &mut server.fence, now)
             .is_ok()
         {
             server.quiet.end();
@@ -188,7 +191,7 @@ impl World {
             // Assumption: with three or more servers, two replicas have connected to the new primary by now. Otherwise
             // it could conclude that there are only two servers, and not check later whether it has been replaced.
             if self.layout.servers > 2 {
-                server.failover.isolation.saw_replicas(2);
+                server.failover.isolation.record_replica_count(2);
             }
         }
     }

@@ -110,7 +110,7 @@ fn hand_over_leaves_out_a_reentry_or_retry_over_max_ttl() {
         assert_eq!(server.ask(1, &with_ttl(9, &long), at(0)), Reply::Waits);
         assert_eq!(server.ask(2, &long, at(0)), Reply::Waits);
         lower_max_ttl(&mut server);
-        assert_eq!(server.release(0, "a", at(1)), Done::Yes);
+        assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
         assert_eq!(server.told(), [Delivered::Granted(1)], "{long:?}");
         assert_eq!(server.lease_end(), Some(10), "{long:?}");
     }
@@ -129,9 +129,9 @@ fn lease_of_an_unclaimed_or_undelivered_grant_is_capped_at_max_ttl() {
         server.hold(&params("a", WaitKind::No), at(0));
         lower_max_ttl(&mut server);
         assert_eq!(server.ask(1, &queued, at(0)), reply);
-        assert_eq!(server.release(0, "a", at(1)), Done::Yes);
+        assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
         for lost in mem::take(&mut server.inbox.borrow_mut().grants) {
-            assert!(server.engine.delivered(lost, || true));
+            assert!(server.engine.on_grant_reply_freed(lost, || true));
         }
         server.run(at(1));
         assert_eq!(server.lease_end(), Some(10), "{poll:?}");
@@ -160,7 +160,7 @@ fn waiter_is_refused_if_max_ttl_was_lowered_below_its_ttl() {
     let waiting = params("b", WaitKind::Block(None));
     assert_eq!(server.ask(2, &waiting, at(0)), Reply::Waits);
     server.engine.max_ttl.set(9, MonotonicMillis(0));
-    assert_eq!(server.release(0, "a", at(1)), Done::Yes);
+    assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
     assert_eq!(server.told(), []);
     assert_eq!(server.inbox.borrow().refused, [(2, Refusal::TtlOverMax(9))]);
     assert!(server.keys.keys.is_empty());

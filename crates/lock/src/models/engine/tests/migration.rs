@@ -10,7 +10,7 @@ fn ask() -> Refusal {
 fn migrate(server: &mut Server, key: u8, redirection: Refusal, now: Now) {
     server.keys.delete(Lock { db: 0, key: &[key] });
     server.keys.redirections.insert(vec![key], redirection);
-    server.engine.waits.mark_all();
+    server.engine.waits.schedule_recheck_of_all();
     assert!(server.engine.run_timers(&mut server.keys, now));
 }
 
@@ -46,7 +46,7 @@ fn multi_key_waiter_is_not_granted_if_its_other_lock_has_migrated() {
     server.hold(&params("a", WaitKind::No), at(0));
     assert_eq!(server.ask(1, &waiter, at(0)), Reply::Waits);
     server.keys.redirections.insert(vec![1], ask());
-    assert_eq!(server.release(0, "a", at(1)), Done::Yes);
+    assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
     assert_eq!(server.inbox.borrow().refused, [(1, Refusal::TryAgain)]);
     assert!(server.keys.keys.is_empty());
 }

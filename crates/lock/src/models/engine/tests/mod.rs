@@ -1,4 +1,4 @@
-//! Tests that run the engine over a [`Memory`] keyspace, with or without the model.
+//! Tests that run the engine over a [`MemoryKeyspace`] keyspace, with or without the model.
 
 mod batches;
 mod histories;
@@ -10,7 +10,7 @@ mod waiting;
 mod watchdog;
 
 use super::*;
-use crate::engine::Lease;
+use crate::engine::RenewRequest;
 use crate::time::{MonotonicMillis, UnixMillis};
 use crate::watchdog::WatchLimits;
 
@@ -35,7 +35,7 @@ fn params(owner: &'static str, wait_kind: WaitKind) -> Params {
 /// A server without limits on waiters or watches.
 fn roomy() -> Server {
     let mut server = Server::default();
-    server.engine.limits = Limits {
+    server.engine.limits = WaitLimits {
         total: 1_000,
         per_lock: 1_000,
         per_user: 1_000,
@@ -100,11 +100,11 @@ impl Server {
 
     /// Renews the locks of `params` with its TTL, as `LOCK.RENEW` does for one and `LOCK.MRENEW` for several.
     fn renew(&mut self, params: &Params, now: Now) -> Result<(), Refusal> {
-        let lease = Lease {
+        let lease = RenewRequest {
             owner: owner(params.owner),
             ttl: Ttl::from_millis(params.ttl).expect("in range"),
             token: None,
-            watch: self.watches,
+            wants_watchdog: self.watches,
         };
         let caller = TestCaller {
             id: 0,
@@ -118,7 +118,7 @@ impl Server {
             [lock] => vec![engine.renew(keys, *lock, &lease, now, &caller)?],
             locks => engine.renew_all(keys, locks, &lease, now, &caller)?,
         };
-        assert_eq!(results, vec![Done::Yes; locks.len()]);
+        assert_eq!(results, vec![HoldUpdate::Applied; locks.len()]);
         Ok(())
     }
 
@@ -126,6 +126,6 @@ impl Server {
     fn lease_end(&mut self) -> Option<i64> {
         let (lock, start) = (Lock { db: 0, key: &[0] }, at(0).wall.as_millis());
         let deadline = self.keys.next_expiry(lock, start)?;
-        Some(deadline.left(start))
+        Some(deadline.left_ms(start))
     }
 }

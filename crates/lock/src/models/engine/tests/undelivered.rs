@@ -13,16 +13,16 @@ fn undelivered_grant_goes_to_the_next_waiter() {
         let params = params(owner, WaitKind::Block(None));
         assert_eq!(server.ask(id, &params, at(0)), Reply::Waits);
     }
-    assert_eq!(server.release(0, "a", at(1)), Done::Yes);
+    assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
     let grant = server.inbox.borrow_mut().grants.pop().expect("a grant");
-    assert!(server.engine.delivered(grant, || true));
+    assert!(server.engine.on_grant_reply_freed(grant, || true));
     server.run(at(1));
     assert_eq!(
         server.told(),
         [Delivered::Granted(2), Delivered::Granted(3)]
     );
-    assert_eq!(server.release(0, "b", at(1)), Done::NotYours);
-    assert_eq!(server.release(0, "c", at(1)), Done::Yes);
+    assert_eq!(server.release(0, "b", at(1)), HoldUpdate::NotYours);
+    assert_eq!(server.release(0, "c", at(1)), HoldUpdate::Applied);
     assert!(server.keys.keys.is_empty());
 }
 
@@ -48,13 +48,13 @@ fn undelivered_grant_does_not_shorten_the_lease_of_a_reentry() {
     assert_eq!(server.ask(2, &lost, at(0)), Reply::Waits);
     let told = reentrant(None, 100, WaitKind::Block(None));
     assert_eq!(server.ask(3, &told, at(0)), Reply::Waits);
-    assert_eq!(server.release(0, "a", at(1)), Done::Yes);
+    assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
     assert_eq!(
         server.told(),
         [Delivered::Granted(2), Delivered::Granted(3)]
     );
     let lost = server.inbox.borrow_mut().grants.remove(0);
-    assert!(server.engine.delivered(lost, || true));
+    assert!(server.engine.on_grant_reply_freed(lost, || true));
     server.run(at(1));
     server.keys.expire(UnixMillis(1_000_050));
     assert_eq!(
@@ -86,15 +86,15 @@ fn undelivered_grant_is_kept_once_a_retry_has_received_it() {
     for (id, reader) in (1..).zip(&readers) {
         assert_eq!(server.ask(id, reader, at(0)), Reply::Waits);
     }
-    assert_eq!(server.release(0, "a", at(1)), Done::Yes);
+    assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
     assert!(server.engine.run_timers(&mut server.keys, at(1)));
     let grants = mem::take(&mut server.inbox.borrow_mut().grants);
     assert_eq!(grants.len(), readers.len());
     for grant in grants {
-        server.engine.delivered(grant, || true);
+        server.engine.on_grant_reply_freed(grant, || true);
     }
     assert_eq!(server.ask(50, &readers[0], at(1)), Reply::Granted);
     server.run(at(1));
-    assert_eq!(server.release(0, "2", at(1)), Done::NotYours);
-    assert_eq!(server.release(0, "1", at(1)), Done::Yes);
+    assert_eq!(server.release(0, "2", at(1)), HoldUpdate::NotYours);
+    assert_eq!(server.release(0, "1", at(1)), HoldUpdate::Applied);
 }

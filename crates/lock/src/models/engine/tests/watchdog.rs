@@ -16,11 +16,11 @@ fn a_watched_lease_is_renewed_until_its_release() {
         min_ttl_ms: 1,
         max_hold_ms: 1_000,
     };
-    let lease = Lease {
+    let lease = RenewRequest {
         owner: owner("a"),
         ttl: Ttl::from_millis(10).expect("in range"),
         token: None,
-        watch: true,
+        wants_watchdog: true,
     };
     let caller = TestCaller {
         id: 1,
@@ -31,21 +31,21 @@ fn a_watched_lease_is_renewed_until_its_release() {
     // because it is for the same watch.
     for _ in 0..2 {
         let renewed = server.engine.renew(keys, lock, &lease, at(0), &caller);
-        assert_eq!(renewed, Ok(Done::Yes));
+        assert_eq!(renewed, Ok(HoldUpdate::Applied));
     }
     server.run(at(5));
     server.keys.expire(UnixMillis(1_000_012));
-    assert_eq!(server.release(0, "a", at(12)), Done::Yes);
+    assert_eq!(server.release(0, "a", at(12)), HoldUpdate::Applied);
     assert!(server.engine.watches.is_empty());
 }
 
 /// Renews a lock of owner "a" with `WATCHDOG`, on connection `id`.
-fn watch(server: &mut Server, id: u32, lock: u8, ttl: i64) -> Result<Done, Refusal> {
-    let lease = Lease {
+fn watch(server: &mut Server, id: u32, lock: u8, ttl: i64) -> Result<HoldUpdate, Refusal> {
+    let lease = RenewRequest {
         owner: owner("a"),
         ttl: Ttl::from_millis(ttl).expect("in range"),
         token: None,
-        watch: true,
+        wants_watchdog: true,
     };
     let caller = TestCaller {
         id,
@@ -77,11 +77,11 @@ fn watchdog_refuses_more_than_100_connections_for_one_hold() {
     );
     let lock = params("a", WaitKind::No).locks[0];
     for id in 0..100 {
-        assert_eq!(watch(&mut server, id, lock, 1_000), Ok(Done::Yes));
+        assert_eq!(watch(&mut server, id, lock, 1_000), Ok(HoldUpdate::Applied));
     }
     let more = watch(&mut server, 100, lock, 1_000);
     assert_eq!(more, Err(Refusal::TooManyWatchers));
-    assert_eq!(watch(&mut server, 99, lock, 1_000), Ok(Done::Yes));
+    assert_eq!(watch(&mut server, 99, lock, 1_000), Ok(HoldUpdate::Applied));
 }
 
 /// Cleaning up closed connections with many watches must not delay other renewals.
@@ -102,19 +102,24 @@ fn watchdog_renews_while_closed_connections_are_cleaned_up() {
         };
         assert_eq!(server.ask(0, &params, at(0)), Reply::Granted);
     }
-    assert_eq!(watch(&mut server, 0, 100, 30), Ok(Done::Yes));
+    assert_eq!(watch(&mut server, 0, 100, 30), Ok(HoldUpdate::Applied));
     for id in 1..10 {
-        (0..100).for_each(|lock| assert_eq!(watch(&mut server, id, lock, 1_000), Ok(Done::Yes)));
-        server.engine.watches.client_gone(ClientId(id.into()), 0);
+        (0..100).for_each(|lock| {
+            assert_eq!(watch(&mut server, id, lock, 1_000), Ok(HoldUpdate::Applied))
+        });
+        server
+            .engine
+            .watches
+            .stop_for_client(ClientId(id.into()), 0);
         assert!(server.engine.run_timers(&mut server.keys, at(10)));
     }
-    assert!(server.engine.watches.has_gone());
+    assert!(server.engine.watches.has_pending_cleanup());
     assert_eq!(server.engine.stats.watchdog_renewals, 1);
 }
 
-/// `is_behind` stays true until all due watchdog renewals are done, even if they take several timer runs.
+/// `has_due_work` stays true until all due watchdog renewals are done, even if they take several timer runs.
 #[test]
-fn is_behind_stays_true_until_all_due_renewals_are_done() {
+fn has_due_work_stays_true_until_all_due_renewals_are_done() {
     let mut server = Server::default();
     server.engine.watches.limits = WatchLimits {
         per_client: 100,
@@ -131,8 +136,8 @@ fn is_behind_stays_true_until_all_due_renewals_are_done() {
         };
         assert_eq!(server.ask(1, &params, at(0)), Reply::Granted);
     }
-    assert!(!server.engine.is_behind(at(2)));
-    while server.engine.is_behind(at(5)) {
+    assert!(!server.engine.has_due_work(at(2)));
+    while server.engine.has_due_work(at(5)) {
         assert!(server.engine.run_timers(&mut server.keys, at(5)));
     }
     assert_eq!(server.engine.stats.watchdog_renewals, 100);
@@ -168,7 +173,7 @@ fn hand_over_refuses_a_waiter_over_max_watches_per_user() {
         server.watches = false;
     }
     for lock in 0..3 {
-        assert_eq!(server.release(lock, "a", at(1)), Done::Yes);
+        assert_eq!(server.release(lock, "a", at(1)), HoldUpdate::Applied);
     }
     assert_eq!(
         server.told(),
@@ -225,7 +230,7 @@ fn permits_granted_to_a_waiter_count_against_max_renewals_per_user() {
         };
         assert_eq!(server.ask(id, &large, at(0)), Reply::Waits);
     }
-    assert_eq!(server.release(0, "a", at(1)), Done::Yes);
+    assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
     server.run(at(1));
     assert_eq!(server.told(), [Delivered::Granted(1)]);
     let refusal = Refusal::TooManyWatches("lock.max-renewals-per-user");
