@@ -14,29 +14,29 @@ use std::ffi::CStr;
 /// changes.
 pub(crate) struct Subscriptions {
     /// Events that can free a lock or change its TTL.
-    locks: Subscription,
+    lock_events: Subscription,
     /// Client disconnects. This adds overhead to every connect and disconnect.
-    clients: Subscription,
+    disconnects: Subscription,
     /// Removed and overwritten keys. Available since Redis 7.2.
-    changes: Subscription,
+    key_changes: Subscription,
     /// Event loop events, which the server sends before and after it sleeps.
-    sleeps: Subscription,
+    event_loop: Subscription,
     /// Whether this Valkey version can leave a client in the wrong database after a module receives a keyspace event.
-    /// If so, the `changes` subscription is used instead of most keyspace events.
+    /// If so, the `key_changes` subscription is used instead of most keyspace events.
     pub(crate) has_event_db_bug: bool,
 }
 
 /// Which subscriptions the module currently needs.
 #[derive(Clone, Copy)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
-pub(crate) struct Needs {
+pub(crate) struct NeededSubscriptions {
     /// Whether key changes must be reported, because there are waiters, or this server tracks a lock as a quorum node.
-    pub(crate) changes: bool,
+    pub(crate) key_changes: bool,
     /// Whether disconnects must be reported, because `WATCHDOG` leases or `QUEUE` waiters depend on their connections.
-    pub(crate) clients: bool,
+    pub(crate) disconnects: bool,
     /// Whether the before-sleep event is needed, because Pub/Sub messages that announce grants are buffered until the
     /// AOF is written, or because a held-back replica may have to correct its configuration file.
-    pub(crate) sleeps: bool,
+    pub(crate) event_loop: bool,
     /// Whether evictions must be reported, because `maxmemory-policy` can evict locks.
     pub(crate) evictions: bool,
 }
@@ -44,10 +44,10 @@ pub(crate) struct Needs {
 impl Default for Subscriptions {
     fn default() -> Self {
         Self {
-            locks: Subscription::new(&LOCKS),
-            clients: Subscription::new(&[Topic::Clients]),
-            changes: Subscription::new(&[Topic::Keys]),
-            sleeps: Subscription::new(&[Topic::EventLoop]),
+            lock_events: Subscription::new(&LOCKS),
+            disconnects: Subscription::new(&[Topic::Clients]),
+            key_changes: Subscription::new(&[Topic::Keys]),
+            event_loop: Subscription::new(&[Topic::EventLoop]),
             has_event_db_bug: false,
         }
     }
@@ -106,11 +106,14 @@ fn has_event_db_bug(version: &str) -> bool {
 impl Subscriptions {
     /// Subscribes to the topics in `ALWAYS`. On a Valkey version in the range `WITH_EVENT_DB_BUG`, also makes later
     /// subscriptions use `LOCKS_WITH_EVENT_DB_BUG` instead of `LOCKS`, to avoid that bug.
-    pub(crate) fn begin<M: Module>(&mut self, ctx: Context<'_>) -> Result<(), String> {
+    pub(crate) fn subscribe_permanent<M: Module>(
+        &mut self,
+        ctx: Context<'_>,
+    ) -> Result<(), String> {
         let version = ctx.info(c"server", c"valkey_version");
         if version.is_some_and(|version| has_event_db_bug(&version)) {
             self.has_event_db_bug = true;
-            self.locks = Subscription::new(&LOCKS_WITH_EVENT_DB_BUG);
+            self.lock_events = Subscription::new(&LOCKS_WITH_EVENT_DB_BUG);
         }
         match ALWAYS.iter().find(|topic| !ctx.listen::<M>(**topic)) {
             Some(missing) => Err(format!("the server has no event {missing:?}")),
@@ -119,46 +122,54 @@ impl Subscriptions {
     }
 
     /// Starts the subscriptions that `needs` requires.
-    pub(crate) fn start<M: Module>(&mut self, ctx: Context<'_>, needs: Needs) {
-        for (subscription, is_needed) in self.all(needs) {
+    pub(crate) fn subscribe_needed<M: Module>(
+        &mut self,
+        ctx: Context<'_>,
+        needs: NeededSubscriptions,
+    ) {
+        for (subscription, is_needed) in self.with_needs(needs) {
             if is_needed {
                 subscription.start::<M>(ctx);
             }
         }
     }
 
-    /// Whether [`stop_idle`](Self::stop_idle) would do anything.
-    pub(crate) fn has_idle(&mut self, needs: Needs) -> bool {
-        self.idle(needs).next().is_some()
+    /// Whether [`stop_unneeded`](Self::stop_unneeded) would do anything.
+    pub(crate) fn has_unneeded(&mut self, needs: NeededSubscriptions) -> bool {
+        self.unneeded(needs).next().is_some()
     }
 
     /// Stops each subscription that is no longer needed, if the server supports ending it. Must not be called from an
     /// event handler.
-    pub(crate) fn stop_idle<M: Module>(&mut self, ctx: Context<'_>, needs: Needs) {
-        self.idle(needs).for_each(|idle| idle.stop::<M>(ctx));
+    pub(crate) fn stop_unneeded<M: Module>(
+        &mut self,
+        ctx: Context<'_>,
+        needs: NeededSubscriptions,
+    ) {
+        self.unneeded(needs).for_each(|idle| idle.stop::<M>(ctx));
     }
 
-    fn idle(&mut self, needs: Needs) -> impl Iterator<Item = &mut Subscription> {
-        let all = self.all(needs).into_iter();
+    fn unneeded(&mut self, needs: NeededSubscriptions) -> impl Iterator<Item = &mut Subscription> {
+        let all = self.with_needs(needs).into_iter();
         all.filter(|(subscription, is_needed)| !is_needed && subscription.can_stop())
             .map(|(subscription, _)| subscription)
     }
 
     /// Each optional subscription, and whether it is needed.
-    fn all(&mut self, needs: Needs) -> [(&mut Subscription, bool); 4] {
-        let needs_changes = needs.evictions || needs.changes && self.has_event_db_bug;
+    fn with_needs(&mut self, needs: NeededSubscriptions) -> [(&mut Subscription, bool); 4] {
+        let needs_changes = needs.evictions || needs.key_changes && self.has_event_db_bug;
         [
-            (&mut self.locks, needs.changes),
-            (&mut self.clients, needs.clients),
-            (&mut self.changes, needs_changes),
-            (&mut self.sleeps, needs.sleeps),
+            (&mut self.lock_events, needs.key_changes),
+            (&mut self.disconnects, needs.disconnects),
+            (&mut self.key_changes, needs_changes),
+            (&mut self.event_loop, needs.event_loop),
         ]
     }
 }
 
 /// How a key was changed outside the module.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Change {
+pub(crate) enum ExternalChange {
     /// A client deleted, renamed or moved the key.
     Deleted,
     /// The key was evicted, or a `ZREM*` command removed members from its sorted set.
@@ -166,7 +177,7 @@ pub(crate) enum Change {
     Other,
 }
 
-impl Change {
+impl ExternalChange {
     /// Classifies a keyspace event by its name.
     pub(crate) fn of_event(event: &CStr) -> Self {
         match event.to_bytes() {
@@ -178,7 +189,7 @@ impl Change {
     }
 }
 
-impl From<KeyChange> for Change {
+impl From<KeyChange> for ExternalChange {
     fn from(change: KeyChange) -> Self {
         match change {
             KeyChange::Deleted => Self::Deleted,

@@ -7,7 +7,7 @@ use std::mem;
 
 /// Tracks whether `maxmemory-policy` can evict locks, and rate-limits the log.
 #[derive(Default)]
-pub(crate) struct Eviction {
+pub(crate) struct EvictionMonitor {
     is_possible: bool,
     last_logged: Option<MonotonicMillis>,
 }
@@ -15,9 +15,9 @@ pub(crate) struct Eviction {
 /// The minimum interval between warnings about evicted locks.
 const LOG_EVERY_MS: u64 = 60_000;
 
-impl Eviction {
+impl EvictionMonitor {
     /// Reads the eviction policy, and warns if it has become unsafe.
-    pub(crate) fn check(&mut self, ctx: Context<'_>) {
+    pub(crate) fn reload_policy(&mut self, ctx: Context<'_>) {
         let was_possible = mem::replace(&mut self.is_possible, ctx.may_evict());
         if was_possible || !self.is_possible {
             return;
@@ -33,7 +33,7 @@ impl Eviction {
     }
 
     /// Logs the number of evicted locks, at most once per `LOG_EVERY_MS`.
-    pub(crate) fn log(&mut self, ctx: Context<'_>, evicted: u64) {
+    pub(crate) fn log_evictions(&mut self, ctx: Context<'_>, evicted: u64) {
         let now = monotonic_clock().as_millis();
         let is_recent = |last: MonotonicMillis| now.0.saturating_sub(last.0) < LOG_EVERY_MS;
         if self.last_logged.is_some_and(is_recent) {

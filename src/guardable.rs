@@ -11,15 +11,15 @@ const GUARD: &[u8] = b"LOCK.GUARD";
 /// A cache of the commands that may run under `LOCK.GUARD`, keyed by the name as the client spelled it. It avoids
 /// repeated calls of `COMMAND INFO`, which takes longer than most of those commands.
 #[derive(Default)]
-pub(crate) struct Guardable(HashMap<Vec<u8>, Guarded>);
+pub(crate) struct GuardableCommands(HashMap<Vec<u8>, CommandProperties>);
 
 /// The cached properties of a command that may run under `LOCK.GUARD`.
 #[derive(Clone, Copy)]
-pub(crate) struct Guarded {
+pub(crate) struct CommandProperties {
     /// Whether the command has the `denyoom` flag.
     pub(crate) needs_memory: bool,
     /// Whether the command belongs to another module.
-    pub(crate) is_foreign: bool,
+    pub(crate) is_from_other_module: bool,
     /// Whether the command blocks on a primary with replicas despite lacking the `blocking` flag, as Valkey's
     /// `CLUSTER SETSLOT` does.
     waits_for_replicas: bool,
@@ -29,9 +29,9 @@ pub(crate) struct Guarded {
 /// make the cache very large.
 const MAX_KNOWN: usize = 1_000;
 
-impl Guardable {
+impl GuardableCommands {
     /// Looks up a command in the cache, by its name and possible subcommand.
-    pub(crate) fn known(&self, name: &[u8], first: Option<&[u8]>) -> Option<Guarded> {
+    pub(crate) fn cached(&self, name: &[u8], first: Option<&[u8]>) -> Option<CommandProperties> {
         let by_name = self.0.get(name);
         by_name
             .or_else(|| self.0.get(&full_name(name, first)?))
@@ -46,10 +46,10 @@ impl Guardable {
         &mut self,
         ctx: Context<'_>,
         mut args: Args<'_>,
-    ) -> Result<Guarded, Error> {
+    ) -> Result<CommandProperties, Error> {
         let name = args.next().ok_or(arguments::Error::WrongArity)?.bytes();
         let first = args.next().map(Arg::bytes);
-        let guarded = match self.known(name, first) {
+        let guarded = match self.cached(name, first) {
             Some(guarded) => guarded,
             None => self.look_up::<M>(ctx, name, first)?,
         };
@@ -67,7 +67,7 @@ impl Guardable {
         ctx: Context<'_>,
         name: &[u8],
         first: Option<&[u8]>,
-    ) -> Result<Guarded, Error> {
+    ) -> Result<CommandProperties, Error> {
         let refuse = |reason| Err(Error::Unguardable(Printable::new(name), reason));
         if name.eq_ignore_ascii_case(GUARD) {
             return refuse("guards can't be nested");
@@ -112,9 +112,9 @@ impl Guardable {
         let is_own = M::COMMANDS
             .iter()
             .any(|own| own.spec.name.to_bytes().eq_ignore_ascii_case(name));
-        let guarded = Guarded {
+        let guarded = CommandProperties {
             needs_memory: has(b"denyoom"),
-            is_foreign: has(b"module") && !is_own,
+            is_from_other_module: has(b"module") && !is_own,
             waits_for_replicas: is(b"cluster|setslot") && is_valkey(),
         };
         if command.item(SUBCOMMANDS).items().is_empty() {

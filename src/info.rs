@@ -45,7 +45,7 @@ pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
             c"quiet_reason",
             locks.quiet.report.reason(engine.quiet) as u64,
         ),
-        (c"quorum_votes_in_ms", locks.votes_left_ms()),
+        (c"quorum_votes_in_ms", locks.vote_pause_left_ms()),
         (c"held_back_ms", locks.hold_back.left_ms()),
         (c"request_memory", engine.replays.bytes() as u64),
         (
@@ -97,7 +97,7 @@ const HOLD_BUCKETS: [&CStr; BOUNDS_MS.len()] = [
 
 /// The `INFO lock` fields for the oldest wait and the histograms of wait and hold times. Locks that match
 /// `lock.long-held-keys` are not counted.
-pub(crate) fn durations(locks: &Locks) -> Vec<(&'static CStr, u64)> {
+pub(crate) fn duration_fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
     let monitor = &locks.engine.monitor;
     let (waits, holds) = (&monitor.wait_times, &monitor.hold_times);
     let now = clocks();

@@ -3,15 +3,15 @@
 //!
 //! This crate connects the locking logic in `lock` with the server bindings in `module-api`. Its state is `Locks`,
 //! which contains the `Engine`. A handler in `commands/` parses its arguments into a request, and calls the engine with
-//! the time and a `Keys`, through which the engine reads and writes the lock. The handler then converts the outcome
-//! into a reply. A blocked client gets its reply later, through `waiter.rs`.
+//! the time and a `ServerKeyspace`, through which the engine reads and writes the lock. The handler then converts the
+//! outcome into a reply. A blocked client gets its reply later, through `waiter.rs`.
 //!
 //! - `commands/`: the command handlers.
 //! - `keys/`: storage of locks in the server's keys.
 //! - `module.rs`: the handlers for loading, the timer and server events.
 //! - `events.rs`: the subscriptions to those events.
 //! - `quiet/`: the pause in granting after a restart or failover.
-//! - `hold_back/`: keeps Sentinel from promoting a stale replica.
+//! - `run_holdback/`: keeps Sentinel from promoting a stale replica.
 //! - `doctor/`: the checks of `LOCK.DOCTOR`.
 //! - `deprecated/`: aliases for names of earlier releases.
 

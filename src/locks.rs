@@ -1,14 +1,14 @@
 //! The module's in-memory state. The locks themselves are in the keyspace.
 
-use super::deprecated::state::Deprecated;
+use super::deprecated::state::DeprecatedSettings;
 use super::events::Subscriptions;
-use super::eviction::Eviction;
-use super::guardable::Guardable;
-use super::hold_back::{Departures, HoldBack};
-use super::memory::FullServer;
-use super::neighbours::Neighbours;
+use super::eviction::EvictionMonitor;
+use super::guardable::GuardableCommands;
+use super::hold_back::{HoldBack, LeavingReplicas};
+use super::memory::MemoryGuard;
+use super::neighbours::OtherModules;
 use super::quiet::QuietTimes;
-use super::waiter::Waiter;
+use super::waiter::BlockedClient;
 use lock::engine::Engine;
 use lock::time::Now;
 use module_api::Context;
@@ -18,7 +18,7 @@ use quorum::node::Node;
 #[derive(Default)]
 pub(crate) struct Locks {
     /// The engine for single-server locks, with their waiters and watchdog leases.
-    pub(crate) engine: Engine<Waiter>,
+    pub(crate) engine: Engine<BlockedClient>,
     /// `lock.max-ttl`, or 0 for no limit. `engine.max_ttl` has a copy, and also remembers a previous, higher limit
     /// until the leases granted under it have expired.
     pub(crate) max_ttl_ms: u64,
@@ -37,19 +37,19 @@ pub(crate) struct Locks {
     pub(crate) long_held_keys: String,
     pub(crate) quiet: QuietTimes,
     pub(crate) hold_back: HoldBack,
-    pub(crate) departures: Departures,
+    pub(crate) leaving_replicas: LeavingReplicas,
     /// This server's state as a quorum node.
     pub(crate) node: Node,
     /// Whether the last clean-up of expired quorum leases in `node` ran out of time, so that the timer must resume it.
     pub(crate) has_expired_promises: bool,
-    pub(crate) deprecated: Deprecated,
-    pub(crate) guardable: Guardable,
-    pub(crate) neighbours: Neighbours,
+    pub(crate) deprecated: DeprecatedSettings,
+    pub(crate) guardable_commands: GuardableCommands,
+    pub(crate) other_modules: OtherModules,
     pub(crate) subscriptions: Subscriptions,
     /// Whether the timer should stop unneeded subscriptions, which cannot be done from an event handler.
-    pub(crate) has_idle_subscriptions: bool,
-    pub(crate) eviction: Eviction,
-    pub(crate) full: FullServer<Self>,
+    pub(crate) has_unneeded_subscriptions: bool,
+    pub(crate) eviction: EvictionMonitor,
+    pub(crate) memory_guard: MemoryGuard<Self>,
     /// When the module was loaded.
     pub(crate) loaded_at: Now,
 }
@@ -57,7 +57,7 @@ pub(crate) struct Locks {
 impl Locks {
     /// Whether this server is a replica on which `lock.max-ttl` is set. Such a replica must not change locks even if it
     /// is writable, because the purpose of that setting is to keep two servers from granting the same lock.
-    pub(crate) fn leaves_locks_to_primary(&self, ctx: Context<'_>) -> bool {
+    pub(crate) fn refuses_writes_as_replica(&self, ctx: Context<'_>) -> bool {
         self.max_ttl_ms > 0 && ctx.is_replica()
     }
 }

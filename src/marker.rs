@@ -11,12 +11,12 @@ use std::path::{Path, PathBuf};
 
 /// A marker file's path, and whether it is believed to exist.
 #[derive(Default)]
-pub(crate) struct Marker {
+pub(crate) struct MarkerFile {
     path: PathBuf,
     is_on_disk: bool,
 }
 
-impl Marker {
+impl MarkerFile {
     /// Checks whether the marker exists. To be safe, an I/O error counts as present.
     pub(crate) fn find(path: PathBuf) -> Self {
         let is_on_disk = path.try_exists().unwrap_or(true);
@@ -33,7 +33,7 @@ impl Marker {
     }
 
     /// Whether the AOF folder exists, possibly from a time when the AOF was enabled.
-    pub(crate) fn has_folder(&self) -> bool {
+    pub(crate) fn has_aof_folder(&self) -> bool {
         self.path.parent().is_some_and(Path::is_dir)
     }
 
@@ -66,7 +66,7 @@ impl Marker {
 }
 
 /// The path of a file next to the AOF, with this extension. It is relative to the server's working directory, `dir`.
-pub(crate) fn beside_aof(ctx: Context<'_>, extension: &str) -> PathBuf {
+pub(crate) fn path_beside_aof(ctx: Context<'_>, extension: &str) -> PathBuf {
     let setting = |name, default: &str| {
         let value = Some(ctx.setting(name)).filter(|value| !value.is_empty());
         value.unwrap_or_else(|| default.to_owned())

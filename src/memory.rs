@@ -9,7 +9,7 @@
 //! than exceeding the limit.
 
 use crate::error::Error;
-use crate::guardable::Guardable;
+use crate::guardable::GuardableCommands;
 use crate::keys::is_out_of_memory;
 use foldhash::HashMap;
 use module_api::{Context, Filter, Incoming, Memory, Module, info_numbers};
@@ -26,13 +26,13 @@ const MAX_TRANSACTIONS: usize = 10_000;
 
 /// Tracks scripts and transactions while memory is full.
 #[derive(Default)]
-pub(crate) struct FullServer<M> {
-    filter: Filter,
+pub(crate) struct MemoryGuard<M> {
+    command_filter: Filter,
     /// The module that the filter reports to.
     module: PhantomData<fn(M)>,
-    /// The server's write counters (`count_changes`), sampled between commands while memory is full. If they have
+    /// The server's write counters (`read_write_counters`), sampled between commands while memory is full. If they have
     /// changed since, the running script may have written.
-    changes: Option<[u64; 2]>,
+    write_counters: Option<[u64; 2]>,
     /// The transactions whose `LOCK.GUARD` commands may be refused for lack of memory, by client id. Each contains only
     /// `LOCK.GUARD` and `HARMLESS` commands.
     transactions: HashMap<u64, Transaction>,
@@ -50,25 +50,25 @@ enum Transaction {
     },
 }
 
-impl<M: Module> FullServer<M> {
+impl<M: Module> MemoryGuard<M> {
     /// Samples the server's write counters while memory is full, and otherwise stops the command filter. Call it
     /// periodically, between commands.
-    pub(crate) fn review(&mut self, ctx: Context<'_>) {
-        self.changes = ctx.is_out_of_memory().then(count_changes);
-        if self.changes.is_none() {
-            self.filter.stop(ctx);
+    pub(crate) fn sample_write_counters(&mut self, ctx: Context<'_>) {
+        self.write_counters = ctx.is_out_of_memory().then(read_write_counters);
+        if self.write_counters.is_none() {
+            self.command_filter.stop(ctx);
             self.transactions = HashMap::default();
         }
     }
 
     /// Updates the tracked scripts and transactions for a command that the filter has seen.
-    pub(crate) fn on_command(&mut self, command: Incoming<'_>, guardable: &Guardable) {
+    pub(crate) fn on_command(&mut self, command: Incoming<'_>, guardable: &GuardableCommands) {
         // The command may come from another of the module's filters.
-        if !self.filter.is_listening() {
+        if !self.command_filter.is_listening() {
             return;
         }
         if command.starts_script() {
-            self.changes = Some(count_changes());
+            self.write_counters = Some(read_write_counters());
         }
         let Some(client) = command.client_id() else {
             return;
@@ -78,7 +78,7 @@ impl<M: Module> FullServer<M> {
             _ if command.is(b"MULTI") => Some(false),
             Some(Transaction::Queued { needs_memory }) if command.is(b"LOCK.GUARD") => command
                 .word(3)
-                .and_then(|name| guardable.known(name, command.word(4)))
+                .and_then(|name| guardable.cached(name, command.word(4)))
                 .map(|guarded| needs_memory || guarded.needs_memory),
             Some(Transaction::Queued { needs_memory }) => {
                 let is_harmless = HARMLESS.into_iter().any(|name| command.is(name));
@@ -97,7 +97,7 @@ impl<M: Module> FullServer<M> {
 
     /// Whether to refuse an acquire because memory is full. It is never refused in a transaction, or in a script that
     /// may already have written.
-    pub(crate) fn refuses(&mut self, ctx: Context<'_>, key: &[u8]) -> bool {
+    pub(crate) fn refuses_acquire(&mut self, ctx: Context<'_>, key: &[u8]) -> bool {
         self.is_full(ctx, key) && !ctx.is_in_transaction() && !self.may_have_written(ctx)
     }
 
@@ -135,20 +135,23 @@ impl<M: Module> FullServer<M> {
     fn is_full(&mut self, ctx: Context<'_>, key: &[u8]) -> bool {
         let is_full = is_out_of_memory(ctx, key);
         if is_full {
-            self.filter.listen::<M>(ctx);
+            self.command_filter.listen::<M>(ctx);
         }
         is_full
     }
 
     /// Whether the request comes from a script that may already have written, and so must not be aborted.
     fn may_have_written(&self, ctx: Context<'_>) -> bool {
-        ctx.is_in_script() && self.changes.is_none_or(|before| before != count_changes())
+        ctx.is_in_script()
+            && self
+                .write_counters
+                .is_none_or(|before| before != read_write_counters())
     }
 }
 
 /// Returns the number of writes since the last snapshot, and the number of snapshots. A snapshot resets the write
 /// count, so that count alone cannot show whether anything was written.
-fn count_changes() -> [u64; 2] {
+fn read_write_counters() -> [u64; 2] {
     info_numbers(
         c"persistence",
         [c"rdb_changes_since_last_save", c"rdb_saves"],

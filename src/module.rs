@@ -5,14 +5,14 @@ use super::commands::{COMMANDS, node};
 use super::deprecated;
 use super::doctor::replicated::missing_commands;
 use super::error::Error;
-use super::events::{Change, Needs};
+use super::events::{ExternalChange, NeededSubscriptions};
 use super::info;
-use super::keys::{Keys, is_own_lock};
+use super::keys::{ServerKeyspace, has_module_format};
 use super::locks::Locks;
-use super::quiet::Replicas;
+use super::quiet::ReplicaDependence;
 use super::reply::QUEUED;
 use super::settings::SETTINGS;
-use super::waiter::Message;
+use super::waiter::PendingReply;
 use ::quorum::node::CHANNEL;
 use lock::delivery::WaitResult;
 use lock::engine::SLICE;
@@ -38,15 +38,15 @@ impl Module for Locks {
     const DEPRECATED_SETTINGS: &'static [Setting<Self>] = deprecated::settings::SETTINGS;
 
     type Error = Error;
-    type Message = Message;
+    type Message = PendingReply;
 
     fn loaded(&mut self, ctx: Context<'_>) -> Result<(), String> {
-        self.subscriptions.begin::<Self>(ctx)?;
+        self.subscriptions.subscribe_permanent::<Self>(ctx)?;
         deprecated::settings::on_event(ctx, self, &Event::ModuleLoaded);
         self.loaded_at = clocks();
         self.settings_changed(ctx);
-        self.quiet_after_start(ctx);
-        self.hold_back.begin::<Self>(ctx);
+        self.begin_quiet_after_start(ctx);
+        self.hold_back.resume_from_note::<Self>(ctx);
         if let Some(objection) = missing_commands(ctx) {
             ctx.warn(&format!("redis-lock: {objection}"));
         }
@@ -59,14 +59,14 @@ impl Module for Locks {
 
     fn next_wakeup(&mut self, ctx: Context<'_>) -> Wakeup {
         self.store_token_ceiling(ctx);
-        let needs = self.needs();
-        self.subscriptions.start::<Self>(ctx, needs);
+        let needs = self.needed_subscriptions();
+        self.subscriptions.subscribe_needed::<Self>(ctx, needs);
         while let Some((db, key)) = ctx.next_expired() {
             let key = key.into();
             self.engine.waits.schedule_recheck(LockName { db, key });
         }
         let calls = self.node.next_due().map(MonotonicMillis::as_micros);
-        let marker = self.marker_due().map(MonotonicMillis::as_micros);
+        let marker = self.marker_removal_time().map(MonotonicMillis::as_micros);
         let wakeup = self
             .engine
             .next_wakeup()
@@ -75,7 +75,7 @@ impl Module for Locks {
         let wakeup = wakeup.with_deadline(self.engine.announcements.next_due());
         Wakeup {
             at_once: wakeup.at_once
-                || self.has_idle_subscriptions
+                || self.has_unneeded_subscriptions
                 || self.has_expired_promises
                 || self.node.has_notifications(),
             wall: wakeup.expiry.map(|at| at.0),
@@ -84,7 +84,7 @@ impl Module for Locks {
     }
 
     fn on_timer(&mut self, ctx: Context<'_>) -> bool {
-        self.has_idle_subscriptions = false;
+        self.has_unneeded_subscriptions = false;
         let now = clocks();
         self.engine.time_out_waiters(now);
         self.node.run_timers(now, SLICE);
@@ -94,8 +94,8 @@ impl Module for Locks {
         self.publish_notifications(ctx);
         self.remove_markers(ctx);
         let is_done = self.run_engine(ctx, now);
-        let needs = self.needs();
-        self.subscriptions.stop_idle::<Self>(ctx, needs);
+        let needs = self.needed_subscriptions();
+        self.subscriptions.stop_unneeded::<Self>(ctx, needs);
         is_done
     }
 
@@ -118,19 +118,19 @@ impl Module for Locks {
             // `demote` rejects the blocked waiters with `UNBLOCKED`, the error code that the server sends to its own
             // blocked clients on a demotion. The timer removes the remaining waiters.
             Event::BecameReplica => {
-                self.keep_proof(ctx);
+                self.record_demotion(ctx);
                 self.engine.demote();
                 self.write_markers(ctx);
             }
             Event::BecamePrimary => {
                 self.on_promotion(ctx);
-                self.hold_back.lift(ctx, "it was promoted");
+                self.hold_back.restore_priority(ctx, "it was promoted");
                 // By default a replica ignores `maxmemory`, so eviction may only now have become possible.
-                self.eviction.check(ctx);
+                self.eviction.reload_policy(ctx);
             }
             Event::PrimaryLinkUp => {
                 self.on_primary_link_up(ctx);
-                self.hold_back.lift(ctx, "it has synced");
+                self.hold_back.restore_priority(ctx, "it has synced");
             }
             Event::ClusterMessage(message) => return self.on_cluster_message(ctx, message),
             Event::ClientGone(id) => {
@@ -146,7 +146,7 @@ impl Module for Locks {
                 return false;
             }
             Event::ModuleLoaded | Event::ModuleUnloaded => {
-                self.neighbours.forget();
+                self.other_modules.clear_cache();
                 return false;
             }
             Event::SettingsChanged(names) => {
@@ -155,25 +155,26 @@ impl Module for Locks {
                 self.write_markers(ctx);
             }
             Event::ReplicasChanged => {
-                self.departures
+                self.leaving_replicas
                     .on_replicas_changed(monotonic_clock().as_millis());
                 self.check_replicas(ctx);
             }
-            Event::Key(change, name, key) => return self.on_key(ctx, change, name, &key),
+            Event::Key(change, name, key) => return self.on_key_removed(ctx, change, name, &key),
         }
         true
     }
 
     fn on_key_event(&mut self, ctx: Context<'_>, event: &CStr, key: Str<'_>) -> bool {
-        self.schedule_recheck(ctx, key, Change::of_event(event))
+        self.schedule_recheck(ctx, key, ExternalChange::of_event(event))
     }
 
     fn on_sync_request(&mut self, id: &[u8], offset: &[u8]) {
-        self.note_sync_request(id, offset);
+        self.record_sync_request(id, offset);
     }
 
     fn on_command(&mut self, command: Incoming<'_>) {
-        self.full.on_command(command, &self.guardable);
+        self.memory_guard
+            .on_command(command, &self.guardable_commands);
         self.hold_back.on_command(command);
     }
 
@@ -185,14 +186,14 @@ impl Module for Locks {
         self.hold_back.end_rewrite(ctx, outcome);
     }
 
-    fn reply(message: &Message) -> Result<Reply, Error> {
+    fn reply(message: &PendingReply) -> Result<Reply, Error> {
         message.to_reply()
     }
 
-    fn on_reply_freed(&mut self, ctx: Context<'_>, message: Message) -> bool {
+    fn on_reply_freed(&mut self, ctx: Context<'_>, message: PendingReply) -> bool {
         // A grant that did not reach its client is normally undone. If this server has become a replica it must not
         // write, so the lock is left to expire on the new primary.
-        match message.answer {
+        match message.result {
             WaitResult::Granted(grant) => self
                 .engine
                 .on_grant_reply_freed(grant, || !ctx.is_replica()),
@@ -203,7 +204,7 @@ impl Module for Locks {
     fn on_client_gone(&mut self, handle: Handle) -> Reply {
         let gone = self.engine.on_client_gone(handle, clocks());
         let is_kept = gone.is_some_and(|(client, is_kept)| {
-            client.release();
+            client.free_handle();
             is_kept
         });
         if is_kept { QUEUED } else { Reply::Nil }
@@ -212,7 +213,7 @@ impl Module for Locks {
     fn info(&self) -> Vec<(&'static CStr, u64)> {
         [
             info::fields(self),
-            info::durations(self),
+            info::duration_fields(self),
             deprecated::info::fields(self),
         ]
         .concat()
@@ -240,13 +241,13 @@ impl Locks {
                 .waits
                 .orphans
                 .extend_grace_for_pause(now.monotonic.as_millis());
-            Keys::read_only(ctx)
-        } else if self.leaves_locks_to_primary(ctx) {
+            ServerKeyspace::read_only(ctx)
+        } else if self.refuses_writes_as_replica(ctx) {
             // This is a replica with `lock.max-ttl`, so only its primary may grant locks. If it is writable, it can
             // still have waiters from before that setting was made. Read-only access keeps them from being granted.
-            Keys::read_only(ctx)
+            ServerKeyspace::read_only(ctx)
         } else {
-            Keys::new(ctx)
+            ServerKeyspace::new(ctx)
         };
         let end = now.monotonic.0.saturating_add(TIME_BUDGET_US);
         loop {
@@ -280,10 +281,10 @@ impl Locks {
     fn settings_changed(&mut self, ctx: Context<'_>) {
         let now = monotonic_clock().as_millis();
         self.engine.max_ttl.set(self.max_ttl_ms, now);
-        self.eviction.check(ctx);
-        self.note_max_clients(ctx);
-        self.note_max_memory(ctx);
-        self.full.review(ctx);
+        self.eviction.reload_policy(ctx);
+        self.reload_maxclients(ctx);
+        self.reload_replay_memory_limit(ctx);
+        self.memory_guard.sample_write_counters(ctx);
         self.configure_monitor();
         self.check_replicas(ctx);
     }
@@ -300,30 +301,31 @@ impl Locks {
         }
         self.engine.reclaim_memory(now);
         self.forget_expired_promises(now);
-        self.full.review(ctx);
+        self.memory_guard.sample_write_counters(ctx);
         self.deprecated.warn_of_missing_coordinator(ctx);
         // A primary that was frozen for a while pauses grants, in case a failover replaced it meanwhile. The pause
         // helps only with `min-replicas-to-write`: without it, grants would resume even if the replicas have left.
         let can_be_replaced = self.engine.max_ttl.millis() > 0
-            && self.quiet.replicas == Replicas::Needed
+            && self.quiet.replica_dependence == ReplicaDependence::Needed
             && !ctx.is_replica();
         self.engine.quiet.heartbeat(can_be_replaced, now);
-        self.review_quiet(ctx);
+        self.update_quiet_times(ctx);
         self.hold_back.on_cron(ctx, now.monotonic.as_millis());
-        self.has_idle_subscriptions = self.subscriptions.has_idle(self.needs());
+        self.has_unneeded_subscriptions =
+            self.subscriptions.has_unneeded(self.needed_subscriptions());
     }
 
     /// Handles a key that is being removed or overwritten. Returns whether to reschedule the timer.
-    fn on_key(
+    fn on_key_removed(
         &mut self,
         ctx: Context<'_>,
         change: KeyChange,
         name: Str<'_>,
         key: &KeyView<'_>,
     ) -> bool {
-        if change == KeyChange::Evicted && is_own_lock(key) {
+        if change == KeyChange::Evicted && has_module_format(key) {
             self.engine.stats.evicted += 1;
-            self.eviction.log(ctx, self.engine.stats.evicted);
+            self.eviction.log_evictions(ctx, self.engine.stats.evicted);
         }
         self.subscriptions.has_event_db_bug && self.schedule_recheck(ctx, name, change.into())
     }
@@ -334,18 +336,18 @@ impl Locks {
     ///
     /// The key must not be opened here. If a command has just set its expiry to a time in the past, Redis 7.0 would
     /// delete the key on opening it, and replicate the deletion before the command that caused it.
-    fn schedule_recheck(&mut self, ctx: Context<'_>, key: Str<'_>, change: Change) -> bool {
+    fn schedule_recheck(&mut self, ctx: Context<'_>, key: Str<'_>, change: ExternalChange) -> bool {
         let lock = Lock {
             db: ctx.db(),
             key: key.bytes(),
         };
-        if change == Change::Deleted && lock.db == node::DB {
+        if change == ExternalChange::Deleted && lock.db == node::DB {
             self.node.key_deleted(lock, clocks());
         }
         let waits = &mut self.engine.waits;
         let name = waits.contended_name(lock);
         if let Some(name) = name {
-            waits.on_key_changed(name, change != Change::Other);
+            waits.on_key_changed(name, change != ExternalChange::Other);
             return true;
         }
         self.node.has_notifications()
@@ -370,14 +372,14 @@ impl Locks {
 
     /// Limits the clients that block on locks to 90 % of `maxclients`, so that a holder can still connect to release
     /// its lock.
-    fn note_max_clients(&mut self, ctx: Context<'_>) {
+    fn reload_maxclients(&mut self, ctx: Context<'_>) {
         let max: u64 = ctx.setting("maxclients").parse().unwrap_or(u64::MAX);
         self.engine.limits.blocked = max - max / 10;
     }
 
     /// Sets the memory limit of the cache that recognizes retried requests, from `lock.max-request-memory`. The setting
     /// is capped at an eighth of `maxmemory`, because the cache counts towards `maxmemory` and cannot be evicted.
-    fn note_max_memory(&mut self, ctx: Context<'_>) {
+    fn reload_replay_memory_limit(&mut self, ctx: Context<'_>) {
         let bytes = match ctx.setting("maxmemory").parse::<u64>() {
             Ok(max) if max > 0 => self.max_request_bytes.min(max / 8),
             _ => self.max_request_bytes,
@@ -398,12 +400,12 @@ impl Locks {
     }
 
     /// The subscriptions that the module currently needs.
-    fn needs(&self) -> Needs {
-        Needs {
-            changes: self.needs_key_events(),
-            clients: !self.engine.watches.is_empty()
+    fn needed_subscriptions(&self) -> NeededSubscriptions {
+        NeededSubscriptions {
+            key_changes: self.needs_key_events(),
+            disconnects: !self.engine.watches.is_empty()
                 || self.engine.waits.orphans.has_tracked_waiters(),
-            sleeps: !self.engine.announcements.is_empty() || self.hold_back.is_active(),
+            event_loop: !self.engine.announcements.is_empty() || self.hold_back.is_active(),
             evictions: self.eviction.is_possible(),
         }
     }

@@ -12,15 +12,15 @@ const HARMLESS: [&[u8]; 3] = [b"lock", b"quorum", b"lua"];
 
 /// Caches the result of [`may_block`] until a module is loaded or unloaded.
 #[derive(Default)]
-pub(crate) struct Neighbours(Option<bool>);
+pub(crate) struct OtherModules(Option<bool>);
 
-impl Neighbours {
+impl OtherModules {
     /// Whether another module could block a client in a keyspace event.
     pub(crate) fn may_block(&mut self, ctx: Context<'_>) -> bool {
         *self.0.get_or_insert_with(|| may_block(ctx))
     }
 
-    pub(crate) fn forget(&mut self) {
+    pub(crate) fn clear_cache(&mut self) {
         self.0 = None;
     }
 }

@@ -14,7 +14,7 @@ pub(crate) fn describe(ctx: Context<'_>, locks: &Locks) -> Option<String> {
 }
 
 fn cause(ctx: Context<'_>, locks: &Locks) -> Option<&'static str> {
-    if ctx.is_replica() && !ctx.is_writable_replica() || locks.leaves_locks_to_primary(ctx) {
+    if ctx.is_replica() && !ctx.is_writable_replica() || locks.refuses_writes_as_replica(ctx) {
         return Some("it is a replica. Send lock commands to its primary.");
     }
     if ctx.is_paused() {

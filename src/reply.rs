@@ -10,7 +10,7 @@ use module_api::Reply;
 pub(crate) const QUEUED: Reply = Reply::Integer(0);
 
 /// The reply to a release or renewal: 1 on success, 0 if the owner or token does not match, and -1 if the lock is free.
-pub(crate) fn done(done: HoldUpdate) -> Reply {
+pub(crate) fn hold_update(done: HoldUpdate) -> Reply {
     Reply::Integer((done as i8).into())
 }
 

@@ -19,7 +19,7 @@ const HEADROOM: u64 = 1_000_000;
 #[derive(Default)]
 pub(crate) struct TokenCeiling {
     path: PathBuf,
-    stored: u64,
+    stored_ceiling: u64,
 }
 
 impl TokenCeiling {
@@ -37,20 +37,26 @@ impl TokenCeiling {
             ));
         }
         let stored = number.unwrap_or(0);
-        (Self { path, stored }, number)
+        (
+            Self {
+                path,
+                stored_ceiling: stored,
+            },
+            number,
+        )
     }
 
     /// If `token` exceeds the stored upper bound, writes a higher bound and syncs the file. This blocks, so use it only
     /// with `appendfsync always`, where each vote waits for a sync anyway.
     #[inline]
     pub(crate) fn raise_above(&mut self, ctx: Context<'_>, token: u64) {
-        if token > self.stored {
+        if token > self.stored_ceiling {
             self.store(ctx, token.saturating_add(HEADROOM));
         }
     }
 
     fn store(&mut self, ctx: Context<'_>, ceiling: u64) {
-        self.stored = ceiling;
+        self.stored_ceiling = ceiling;
         if let Err(error) = write_synced(&self.path, format!("{ceiling:020}\n").as_bytes()) {
             ctx.warn(&format!(
                 "redis-lock: cannot write {}: {error}. Tokens may fall after a restart",

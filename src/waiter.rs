@@ -24,7 +24,7 @@ impl<'c> CommandCaller<'c> {
 }
 
 impl Caller for CommandCaller<'_> {
-    type Client = Waiter;
+    type Client = BlockedClient;
 
     fn client_id(&self) -> ClientId {
         ClientId(self.ctx.client_id())
@@ -46,9 +46,9 @@ impl Caller for CommandCaller<'_> {
         self.ctx.may_block()
     }
 
-    fn block(&self) -> Result<Waiter, Refusal> {
+    fn block(&self) -> Result<BlockedClient, Refusal> {
         match Blocked::new(self.ctx) {
-            Ok(client) => Ok(Waiter {
+            Ok(client) => Ok(BlockedClient {
                 client,
                 returns_owner: self.returns_owner,
             }),
@@ -60,20 +60,20 @@ impl Caller for CommandCaller<'_> {
 
 /// A client that is blocked while it waits for a lock.
 #[derive(Debug)]
-pub(crate) struct Waiter {
+pub(crate) struct BlockedClient {
     client: Blocked<Locks>,
     /// Whether the reply must include the generated owner.
     returns_owner: bool,
 }
 
-impl Waiter {
+impl BlockedClient {
     /// Frees the handle of a client that has disconnected or was unblocked.
-    pub(crate) fn release(self) {
+    pub(crate) fn free_handle(self) {
         self.client.release();
     }
 }
 
-impl Client for Waiter {
+impl Client for BlockedClient {
     type Handle = Handle;
 
     fn handle(&self) -> Handle {
@@ -81,24 +81,24 @@ impl Client for Waiter {
     }
 
     fn reply(self, answer: WaitResult) {
-        self.client.reply(Message {
-            answer,
+        self.client.reply(PendingReply {
+            result: answer,
             returns_owner: self.returns_owner,
         });
     }
 }
 
 /// A pending reply to a blocked client.
-pub(crate) struct Message {
-    pub(crate) answer: WaitResult,
+pub(crate) struct PendingReply {
+    pub(crate) result: WaitResult,
     /// Whether the reply must include the generated owner.
     returns_owner: bool,
 }
 
-impl Message {
+impl PendingReply {
     /// Builds the reply, and marks a grant as delivered.
     pub(crate) fn to_reply(&self) -> Result<Reply, Error> {
-        match &self.answer {
+        match &self.result {
             WaitResult::Granted(granted) => {
                 granted.mark_delivered();
                 let owner = self.returns_owner.then(|| granted.owner.as_owner());

@@ -1,6 +1,6 @@
 //! `LOCK.CONTENDED [COUNT count]`
 
-use super::node::{DB, waiting_for};
+use super::node::{DB, waiter_count};
 use crate::error::Error;
 use crate::locks::Locks;
 use arguments::{DEFAULT_COUNT, Options, Word};
@@ -29,7 +29,7 @@ impl Command<Locks> for Contended {
         let count = options.count.unwrap_or(DEFAULT_COUNT);
         let mut locks = module.engine.waits.contended(ctx.db(), count);
         if ctx.db() == DB && module.node.waiters() > 0 {
-            add_those_of_quorum(&mut locks, module, count);
+            add_quorum_queues(&mut locks, module, count);
         }
         Ok(Reply::Array(
             locks
@@ -43,12 +43,12 @@ impl Command<Locks> for Contended {
 }
 
 /// Merges the queues that this server keeps as a quorum node into `locks`, and keeps the `count` longest.
-fn add_those_of_quorum(locks: &mut Vec<(Rc<[u8]>, usize)>, module: &Locks, count: usize) {
+fn add_quorum_queues(locks: &mut Vec<(Rc<[u8]>, usize)>, module: &Locks, count: usize) {
     let of_quorum = module.node.contended().take(count);
     locks.extend(of_quorum.map(|(key, waiters)| (Rc::clone(key), waiters)));
     // A key with both local and quorum waiters gets one entry with the total.
     for (key, waiters) in locks.iter_mut() {
-        *waiters = waiting_for(module, Lock { db: DB, key });
+        *waiters = waiter_count(module, Lock { db: DB, key });
     }
     locks.sort_by(|one, other| (other.1, &one.0).cmp(&(one.1, &other.0)));
     locks.dedup();

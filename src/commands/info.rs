@@ -1,9 +1,9 @@
 //! `LOCK.INFO key [COUNT count] [TOKEN token]`
 
-use super::node::waiting_for;
+use super::node::waiter_count;
 use crate::clock::wall_clock;
 use crate::error::Error;
-use crate::keys::{Holders, holders, holders_with_token};
+use crate::keys::{HoldersSummary, holders, holders_with_token};
 use crate::locks::Locks;
 use crate::reply;
 use arguments::{Options, Word, required};
@@ -40,7 +40,7 @@ impl Command<Locks> for Info {
             db: ctx.db(),
             key: key.bytes(),
         };
-        let waiters = waiting_for(module, lock);
+        let waiters = waiter_count(module, lock);
         let now = wall_clock().as_millis();
         let count = options.count.unwrap_or(SHOWN);
         let mut key = OpenKey::new(ctx, key);
@@ -62,8 +62,8 @@ const SHOWN: usize = 100;
 /// Builds the reply, whose fields always come in the same order. `ttl` follows `PTTL`: -1 without a TTL, -2 for a free
 /// lock. For a shared lock, `token` and `age` describe the share with the highest token, and `ttl` is the key's TTL.
 /// `permits` is added at the end only if a holder has several.
-fn describe(holders: &Holders, waiters: usize, now: UnixMillis) -> Reply {
-    let some = &holders.some;
+fn describe(holders: &HoldersSummary, waiters: usize, now: UnixMillis) -> Reply {
+    let some = &holders.listed;
     let is_held = holders.is_held;
     let if_held = |reply| if is_held { reply } else { Reply::Nil };
     let mode = if holders.is_shared {
@@ -97,11 +97,11 @@ fn describe(holders: &Holders, waiters: usize, now: UnixMillis) -> Reply {
         ("layout", if_held(Reply::Word(holders.layout))),
         ("age", holders.token.map_or(Reply::Nil, age)),
         ("grants", Reply::Array(grants.collect())),
-        ("holders", Reply::count(holders.number)),
+        ("holders", Reply::count(holders.holder_count)),
     ]);
     if holders.extra_permits == 0 {
         return info;
     }
-    let in_use = holders.number + holders.extra_permits;
+    let in_use = holders.holder_count + holders.extra_permits;
     info.with_field("permits", Reply::count(in_use))
 }

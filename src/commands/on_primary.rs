@@ -12,7 +12,7 @@ impl<C: Command<Locks>> Command<Locks> for OnPrimary<C> {
     const SPEC: &'static Spec = C::SPEC;
 
     fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
-        if module.leaves_locks_to_primary(ctx) {
+        if module.refuses_writes_as_replica(ctx) {
             return Err(Error::ReadOnly);
         }
         C::run(ctx, args, module)

@@ -5,7 +5,7 @@ use crate::clock::monotonic_clock;
 use crate::error::Error;
 use crate::locks::Locks;
 use crate::reply;
-use crate::waiter::Waiter as BlockedClient;
+use crate::waiter::BlockedClient;
 use arguments::{DEFAULT_COUNT, Options, Word, required};
 use lock::name::Lock;
 use lock::queue::{WaitState, Waiter};

@@ -29,7 +29,7 @@ const HOLD_BACK: ArgSpec = ArgSpec::block(
 /// To end it safely after a failover, send `LOCK.QUIET PROOF` to the demoted primary, and pass the reply to the new
 /// primary with `LOCK.QUIET END PROOF`. The new primary uses it to verify that no lock is missing.
 ///
-/// The stop hook sends `HOLDBACK` and `HELDBACK`: see [`crate::hold_back`].
+/// The stop hook sends `HOLDBACK` and `HELDBACK`: see [`crate::run_holdback`].
 pub(crate) struct Quiet;
 
 impl Command<Locks> for Quiet {
@@ -58,14 +58,18 @@ impl Command<Locks> for Quiet {
         let subcommand = required(&mut args)?.bytes();
         if subcommand.eq_ignore_ascii_case(b"PROOF") {
             end(&mut args)?;
-            return Ok(Reply::Bulk(module.proof(ctx)?.to_string().into_bytes()));
+            return Ok(Reply::Bulk(
+                module.issue_proof(ctx)?.to_string().into_bytes(),
+            ));
         }
         if subcommand.eq_ignore_ascii_case(b"HOLDBACK") {
-            return hold_back(ctx, args, module).map(|()| Reply::OK);
+            return run_holdback(ctx, args, module).map(|()| Reply::OK);
         }
         if subcommand.eq_ignore_ascii_case(b"HELDBACK") {
             end(&mut args)?;
-            let ids = module.departures.run_ids(monotonic_clock().as_millis());
+            let ids = module
+                .leaving_replicas
+                .run_ids(monotonic_clock().as_millis());
             return Ok(Reply::Array(
                 ids.map(|id| Reply::Bulk(id.to_vec())).collect(),
             ));
@@ -85,7 +89,7 @@ impl Command<Locks> for Quiet {
     }
 }
 
-fn hold_back(ctx: Context<'_>, mut args: Args<'_>, module: &mut Locks) -> Result<(), Error> {
+fn run_holdback(ctx: Context<'_>, mut args: Args<'_>, module: &mut Locks) -> Result<(), Error> {
     let state = required(&mut args)?.bytes();
     let is_on = state.eq_ignore_ascii_case(b"ON");
     if !is_on {
@@ -100,8 +104,8 @@ fn hold_back(ctx: Context<'_>, mut args: Args<'_>, module: &mut Locks) -> Result
     let run_id = text.try_into();
     let run_id = run_id.map_err(|_| Error::MalformedRunId(Printable::new(text)))?;
     module
-        .departures
-        .set(run_id, is_on, monotonic_clock().as_millis());
+        .leaving_replicas
+        .set_leaving(run_id, is_on, monotonic_clock().as_millis());
     Ok(())
 }
 

@@ -1,9 +1,9 @@
 //! `LOCK.RELEASE key owner [TOKEN token] [REQID id]`
 
-use super::node::note_released;
+use super::node::free_released_quorum_lock;
 use crate::clock::clocks;
 use crate::error::Error;
-use crate::keys::Keys;
+use crate::keys::ServerKeyspace;
 use crate::locks::Locks;
 use crate::reply;
 use arguments::{Options, Word, owner, required};
@@ -37,13 +37,13 @@ impl Command<Locks> for Release {
         let Options { token, request, .. } =
             Options::parse(&mut args, &[Word::Token, Word::Request])?;
 
-        let (mut keys, lock) = Keys::with_named(ctx, key);
+        let (mut keys, lock) = ServerKeyspace::with_key_argument(ctx, key);
         let now = clocks();
         let engine = &mut module.engine;
         let done = engine.release(&mut keys, lock, owner, token, request, now)?;
         if done == HoldUpdate::Applied {
-            note_released(ctx, module, &mut keys, lock, owner, now);
+            free_released_quorum_lock(ctx, module, &mut keys, lock, owner, now);
         }
-        Ok(reply::done(done))
+        Ok(reply::hold_update(done))
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::clock::clocks;
 use crate::error::Error;
-use crate::keys::Keys;
+use crate::keys::ServerKeyspace;
 use crate::locks::Locks;
 use crate::reply;
 use crate::waiter::CommandCaller;
@@ -49,10 +49,10 @@ impl Command<Locks> for Renew {
             token,
             wants_watchdog: watchdog,
         };
-        let (mut keys, lock) = Keys::with_named(ctx, key);
+        let (mut keys, lock) = ServerKeyspace::with_key_argument(ctx, key);
         let caller = CommandCaller::new(ctx, false);
         let engine = &mut module.engine;
         let done = engine.renew(&mut keys, lock, &lease, clocks(), &caller)?;
-        Ok(reply::done(done))
+        Ok(reply::hold_update(done))
     }
 }

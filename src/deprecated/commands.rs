@@ -26,12 +26,12 @@ pub(crate) const COMMANDS: &[Entry<Locks>] = &[
 
 const KEY: ArgSpec = ArgSpec::new(c"key", ArgKind::Key);
 const OWNER: ArgSpec = ArgSpec::new(c"owner", ArgKind::Text);
-const TTL: ArgSpec = integer(c"ttl");
-const ATTEMPT: ArgSpec = integer(c"attempt");
+const TTL: ArgSpec = integer_arg(c"ttl");
+const ATTEMPT: ArgSpec = integer_arg(c"attempt");
 const SHARED: ArgSpec = ArgSpec::word(c"SHARED", c"shared");
 const TOKEN: ArgSpec = ArgSpec::option(c"TOKEN", c"token", ArgKind::Integer);
 
-const fn integer(name: &'static CStr) -> ArgSpec {
+const fn integer_arg(name: &'static CStr) -> ArgSpec {
     ArgSpec::new(name, ArgKind::Integer)
 }
 
@@ -62,7 +62,7 @@ impl Command<Locks> for Vote {
         c"LOCK.QVOTE",
         -6,
         KeyUse::Insert,
-        &[KEY, OWNER, TTL, integer(c"token"), ATTEMPT, SHARED],
+        &[KEY, OWNER, TTL, integer_arg(c"token"), ATTEMPT, SHARED],
     );
 
     fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
@@ -82,8 +82,8 @@ impl Command<Locks> for Settle {
             OWNER,
             TTL,
             ATTEMPT,
-            integer(c"from"),
-            integer(c"to"),
+            integer_arg(c"from"),
+            integer_arg(c"to"),
             SHARED,
         ],
     );
@@ -114,11 +114,11 @@ impl Command<Locks> for Extend {
     );
 
     fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
-        extend::run_with(ctx, args, module, |_, now, has_other_readers| {
+        extend::run_with_missing_reply(ctx, args, module, |_, now, has_other_readers| {
             if has_other_readers {
-                reply::done(HoldUpdate::NotYours)
+                reply::hold_update(HoldUpdate::NotYours)
             } else {
-                extend::no_lock(wall_ms(now))
+                extend::no_lock_reply(wall_ms(now))
             }
         })
     }
@@ -135,10 +135,10 @@ impl Command<Locks> for Relock {
             KEY,
             OWNER,
             TTL,
-            integer(c"token"),
+            integer_arg(c"token"),
             ATTEMPT,
-            integer(c"at"),
-            integer(c"within"),
+            integer_arg(c"at"),
+            integer_arg(c"within"),
             SHARED,
         ],
     );

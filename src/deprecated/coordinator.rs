@@ -1,6 +1,6 @@
 //! Warns if an old configuration sets `lock.quorum-nodes` without loading the coordinator module.
 
-use super::state::Deprecated;
+use super::state::DeprecatedSettings;
 use module_api::{Context, Value, call, is_module_loaded};
 use std::env::consts::DLL_SUFFIX;
 use std::ffi::CStr;
@@ -12,14 +12,14 @@ pub(super) const MODULE: &CStr = c"quorum";
 /// The path at which the system packages install this module.
 const PACKAGED: &str = "/usr/lib/redis/modules/libredis_lock.so";
 
-impl Deprecated {
+impl DeprecatedSettings {
     /// Returns advice with the missing `loadmodule` line, if quorum nodes are configured but the coordinator module is
     /// not loaded.
     pub(crate) fn missing_coordinator(&self, ctx: Context<'_>) -> Option<String> {
         if self.settings.nodes.is_empty() || is_module_loaded(MODULE) {
             return None;
         }
-        let own = own_path(ctx).unwrap_or_else(|| PACKAGED.into());
+        let own = own_module_path(ctx).unwrap_or_else(|| PACKAGED.into());
         let path = own.with_file_name(format!("libredis_quorum{DLL_SUFFIX}"));
         Some(format!(
             "lock.quorum-nodes is set, but the module that has LOCK.QACQUIRE is not loaded. Add this line to the \
@@ -40,7 +40,7 @@ impl Deprecated {
 }
 
 /// The file that this module was loaded from, according to `MODULE LIST`.
-fn own_path(ctx: Context<'_>) -> Option<PathBuf> {
+fn own_module_path(ctx: Context<'_>) -> Option<PathBuf> {
     let modules = call(ctx, c"MODULE", c"", &[b"LIST"]);
     let own = modules
         .items()

@@ -88,7 +88,7 @@ fn sync(
     let name = CStr::from_bytes_with_nul(name).ok()?;
     let (own, default) = (alias.get(locks), alias.default_value());
     let mut value = coordinator.get(name)?;
-    let was_set = own != *locks.deprecated.synced.get(name).unwrap_or(&default);
+    let was_set = own != *locks.deprecated.synced_values.get(name).unwrap_or(&default);
     if was_set && own != value {
         if is_loading && value != default {
             let name = name.to_string_lossy();
@@ -100,6 +100,6 @@ fn sync(
         }
     }
     alias.set(locks, &value)?;
-    locks.deprecated.synced.insert(name, value);
+    locks.deprecated.synced_values.insert(name, value);
     Some(())
 }

@@ -6,12 +6,12 @@ use std::ffi::CStr;
 
 /// The deprecated settings, and the state of their synchronization with the coordinator module.
 #[derive(Default)]
-pub(crate) struct Deprecated {
+pub(crate) struct DeprecatedSettings {
     pub(super) settings: Settings,
     /// Whether any deprecated setting has ever had a non-default value.
     pub(super) is_used: bool,
     /// Each setting's value at the last synchronization.
-    pub(super) synced: HashMap<&'static CStr, String>,
+    pub(super) synced_values: HashMap<&'static CStr, String>,
     /// Whether the warning about the missing coordinator module has been logged.
     pub(super) has_warned: bool,
 }

@@ -15,26 +15,29 @@ type RunId = [u8; 40];
 const MAX_ENTRIES: usize = 64;
 
 #[derive(Default)]
-pub(crate) struct Departures(VecDeque<Departure>);
+pub(crate) struct LeavingReplicas(VecDeque<LeavingReplica>);
 
-struct Departure {
+struct LeavingReplica {
     run_id: RunId,
     /// When the replica drops its note unless it has stopped. `None` once a replica has disconnected in time.
-    expires: Option<MonotonicMillis>,
+    expires_at: Option<MonotonicMillis>,
 }
 
-impl Departure {
+impl LeavingReplica {
     fn is_valid(&self, now: MonotonicMillis) -> bool {
-        self.expires.is_none_or(|end| now < end)
+        self.expires_at.is_none_or(|end| now < end)
     }
 }
 
-impl Departures {
-    pub(crate) fn set(&mut self, run_id: RunId, is_held_back: bool, now: MonotonicMillis) {
+impl LeavingReplicas {
+    pub(crate) fn set_leaving(&mut self, run_id: RunId, is_held_back: bool, now: MonotonicMillis) {
         self.0.retain(|other| other.run_id != run_id);
         if is_held_back {
             let expires = Some(MonotonicMillis(now.0.saturating_add(STOP_WITHIN_MS)));
-            self.0.push_front(Departure { run_id, expires });
+            self.0.push_front(LeavingReplica {
+                run_id,
+                expires_at: expires,
+            });
             self.0.truncate(MAX_ENTRIES);
         }
     }
@@ -43,7 +46,7 @@ impl Departures {
     /// name the replica.
     pub(crate) fn on_replicas_changed(&mut self, now: MonotonicMillis) {
         self.0.retain(|one| one.is_valid(now));
-        self.0.iter_mut().for_each(|one| one.expires = None);
+        self.0.iter_mut().for_each(|one| one.expires_at = None);
     }
 
     pub(crate) fn run_ids(&self, now: MonotonicMillis) -> impl Iterator<Item = &RunId> {
@@ -59,12 +62,12 @@ mod tests {
     #[test]
     fn announced_replica_stop_expires_unless_a_replica_disconnects_in_time() {
         for (left_at, expected) in [(STOP_WITHIN_MS - 1, 1), (STOP_WITHIN_MS, 0)] {
-            let mut departures = Departures::default();
-            departures.set([b'a'; 40], true, MonotonicMillis(0));
+            let mut departures = LeavingReplicas::default();
+            departures.set_leaving([b'a'; 40], true, MonotonicMillis(0));
             departures.on_replicas_changed(MonotonicMillis(left_at));
             let later = MonotonicMillis(10 * STOP_WITHIN_MS);
             assert_eq!(departures.run_ids(later).count(), expected);
-            departures.set([b'a'; 40], false, later);
+            departures.set_leaving([b'a'; 40], false, later);
             assert_eq!(departures.run_ids(later).count(), 0);
         }
     }

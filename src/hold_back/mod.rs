@@ -11,14 +11,14 @@
 mod departures;
 mod note;
 
-pub(crate) use departures::Departures;
+pub(crate) use departures::LeavingReplicas;
 
 use crate::clock::monotonic_clock;
 use crate::doctor::startup::Startup;
 use crate::error::Error;
 use lock::time::MonotonicMillis;
 use module_api::{Context, Filter, Incoming, Module};
-use note::{Note, NoteFile};
+use note::{HoldBackNote, NoteFile};
 use std::ffi::CStr;
 use std::io;
 
@@ -31,23 +31,23 @@ const STOP_WITHIN_MS: u64 = 60_000;
 
 #[derive(Default)]
 pub(crate) struct HoldBack {
-    file: NoteFile,
+    note_file: NoteFile,
     /// Until when a stop leaves this server stale.
     leaving_until: Option<MonotonicMillis>,
     /// When the hold ends at the latest. `None` if the server is not held back.
-    held_until: Option<MonotonicMillis>,
+    held_back_until: Option<MonotonicMillis>,
     /// The operator's `replica-priority`.
-    priority: u32,
-    saved_zero: SavedZero,
+    configured_priority: u32,
+    zero_priority_in_config: ZeroPriorityInConfig,
     /// Whether a client has sent a `CONFIG REWRITE` that has not saved the 0 yet. In a transaction, it runs only at a
     /// later `EXEC`.
     has_seen_rewrite: bool,
-    filter: Filter,
+    command_filter: Filter,
 }
 
 /// Whether the configuration file has the module's 0 in place of the operator's priority.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum SavedZero {
+enum ZeroPriorityInConfig {
     #[default]
     No,
     Unchecked,
@@ -57,45 +57,50 @@ enum SavedZero {
 
 impl HoldBack {
     /// Acts on the note of the previous run, if there is one. Called when the module is loaded.
-    pub(crate) fn begin<M: Module>(&mut self, ctx: Context<'_>) {
-        self.file = NoteFile::of(ctx);
-        let outcome = match self.file.read() {
+    pub(crate) fn resume_from_note<M: Module>(&mut self, ctx: Context<'_>) {
+        self.note_file = NoteFile::of(ctx);
+        let outcome = match self.note_file.read() {
             Ok(None) => return,
-            Ok(Some(note)) => self.follow::<M>(ctx, note),
+            Ok(Some(note)) => self.apply_note::<M>(ctx, note),
             Err(error) => Err(format!(
                 "cannot read {}: {error}",
-                self.file.path().display()
+                self.note_file.path().display()
             )),
         };
         if let Err(cause) = outcome {
-            self.held_until = None;
+            self.held_back_until = None;
             ctx.warn(&format!(
                 "redis-lock: Sentinel can promote this server before it has synced: {cause}"
             ));
         }
-        self.store(ctx);
+        self.store_note(ctx);
     }
 
-    fn follow<M: Module>(&mut self, ctx: Context<'_>, note: Note) -> Result<(), String> {
+    fn apply_note<M: Module>(
+        &mut self,
+        ctx: Context<'_>,
+        note: HoldBackNote,
+    ) -> Result<(), String> {
         let configured = ctx.setting(PRIORITY).parse().ok();
-        self.priority = configured.filter(|one| *one > 0).unwrap_or(note.priority);
+        self.configured_priority = configured.filter(|one| *one > 0).unwrap_or(note.priority);
         if note.priority > 0 {
-            self.saved_zero = SavedZero::Unchecked;
+            self.zero_priority_in_config = ZeroPriorityInConfig::Unchecked;
         }
-        if configured != Some(self.priority) {
-            set_priority(ctx, self.priority)?;
+        if configured != Some(self.configured_priority) {
+            set_priority(ctx, self.configured_priority)?;
         }
         // The link can be up already if the module is loaded into a running server.
         let link = ctx.info(c"replication", c"master_link_status");
-        if !note.is_stale || self.priority == 0 || link.as_deref() != Some("down") {
+        if !note.is_stale || self.configured_priority == 0 || link.as_deref() != Some("down") {
             return Ok(());
         }
-        self.held_until = Some(after(LIMIT_MS));
+        self.held_back_until = Some(deadline_after(LIMIT_MS));
         // Hold nothing back unless the note can be written, since it may have to keep the priority.
-        self.try_store().map_err(|error| self.write_error(&error))?;
+        self.try_store_note()
+            .map_err(|error| self.write_error(&error))?;
         set_priority(ctx, 0)?;
-        self.filter.listen::<M>(ctx);
-        ctx.warn(&format!("redis-lock: {}", self.explanation()));
+        self.command_filter.listen::<M>(ctx);
+        ctx.warn(&format!("redis-lock: {}", self.hold_back_explanation()));
         Ok(())
     }
 
@@ -106,8 +111,8 @@ impl HoldBack {
                 "a cluster has its own check of stale replicas".to_owned(),
             ));
         }
-        self.leaving_until = is_on.then(|| after(STOP_WITHIN_MS));
-        self.try_store().map_err(|error| {
+        self.leaving_until = is_on.then(|| deadline_after(STOP_WITHIN_MS));
+        self.try_store_note().map_err(|error| {
             self.leaving_until = None;
             let cause = self.write_error(&error);
             ctx.warn(&format!("redis-lock: {cause}"));
@@ -117,18 +122,18 @@ impl HoldBack {
 
     pub(crate) fn on_cron(&mut self, ctx: Context<'_>, now: MonotonicMillis) {
         if self.leaving_until.take_if(|end| now >= *end).is_some() {
-            self.store(ctx);
+            self.store_note(ctx);
         }
-        if self.held_until.is_some_and(|end| now >= end) {
-            self.lift(ctx, "ten minutes have passed, although it has not synced");
+        if self.held_back_until.is_some_and(|end| now >= end) {
+            self.restore_priority(ctx, "ten minutes have passed, although it has not synced");
         }
     }
 
     /// Restores the priority. This must happen in the event that ends the hold: Sentinel reads `INFO` every second while
     /// a replica's link is down, but would remember a 0 beside a working link for ten seconds.
-    pub(crate) fn lift(&mut self, ctx: Context<'_>, reason: &str) {
-        if self.held_until.is_some() {
-            self.apply(ctx, self.priority);
+    pub(crate) fn restore_priority(&mut self, ctx: Context<'_>, reason: &str) {
+        if self.held_back_until.is_some() {
+            self.set_priority_or_warn(ctx, self.configured_priority);
             self.end(ctx, reason);
         }
     }
@@ -137,145 +142,158 @@ impl HoldBack {
     pub(crate) fn on_settings(&mut self, ctx: Context<'_>, names: &[&CStr]) {
         let is_priority =
             |name: &&CStr| matches!(name.to_bytes(), b"replica-priority" | b"slave-priority");
-        let is_active = self.held_until.is_some() || self.saved_zero != SavedZero::No;
+        let is_active = self.held_back_until.is_some()
+            || self.zero_priority_in_config != ZeroPriorityInConfig::No;
         if is_active && names.iter().any(is_priority) {
-            self.priority = ctx.setting(PRIORITY).parse().unwrap_or(self.priority);
-            if self.held_until.is_some() {
+            self.configured_priority = ctx
+                .setting(PRIORITY)
+                .parse()
+                .unwrap_or(self.configured_priority);
+            if self.held_back_until.is_some() {
                 self.end(ctx, "its priority was set");
             }
-            self.store(ctx);
+            self.store_note(ctx);
         }
     }
 
     fn end(&mut self, ctx: Context<'_>, reason: &str) {
-        self.held_until = None;
-        self.filter.stop(ctx);
+        self.held_back_until = None;
+        self.command_filter.stop(ctx);
         // Check once more, since `CLIENT PAUSE` can delay a rewrite beyond the check that followed the filter.
         if self.has_seen_rewrite {
-            self.saved_zero = SavedZero::Unchecked;
+            self.zero_priority_in_config = ZeroPriorityInConfig::Unchecked;
         }
-        self.store(ctx);
+        self.store_note(ctx);
         ctx.log(&format!(
             "redis-lock: this server is no longer held back, and has {PRIORITY} {}: {reason}",
-            self.priority
+            self.configured_priority
         ));
     }
 
     /// Records the priority before a command that may save the 0.
     pub(crate) fn on_command(&mut self, command: Incoming<'_>) {
         let is_rewrite = command.is(b"CONFIG") && command.has(1, b"REWRITE");
-        if self.held_until.is_some() && (is_rewrite || self.has_seen_rewrite && command.is(b"EXEC"))
+        if self.held_back_until.is_some()
+            && (is_rewrite || self.has_seen_rewrite && command.is(b"EXEC"))
         {
             self.has_seen_rewrite = true;
-            self.saved_zero = SavedZero::Unchecked;
+            self.zero_priority_in_config = ZeroPriorityInConfig::Unchecked;
             // A filter cannot log. After an error, the check of the file stores the note again, and logs.
-            let _ = self.try_store();
+            let _ = self.try_store_note();
         }
     }
 
     /// Checks the configuration file if it may have the module's 0. If it has, sets the real priority and returns true.
     /// The caller must then send `CONFIG REWRITE` and call [`Self::end_rewrite`], before any client is served.
     pub(crate) fn begin_rewrite(&mut self, ctx: Context<'_>) -> bool {
-        if self.saved_zero != SavedZero::Unchecked {
+        if self.zero_priority_in_config != ZeroPriorityInConfig::Unchecked {
             return false;
         }
-        if self.priority > 0 && Startup::read(ctx).rewritten_value(PRIORITY) == Some("0") {
-            self.apply(ctx, self.priority);
+        if self.configured_priority > 0 && Startup::read(ctx).rewritten_value(PRIORITY) == Some("0")
+        {
+            self.set_priority_or_warn(ctx, self.configured_priority);
             return true;
         }
-        self.saved_zero = SavedZero::No;
-        self.store(ctx);
+        self.zero_priority_in_config = ZeroPriorityInConfig::No;
+        self.store_note(ctx);
         false
     }
 
     pub(crate) fn end_rewrite(&mut self, ctx: Context<'_>, outcome: Result<(), String>) {
-        if self.held_until.is_some() {
-            self.apply(ctx, 0);
+        if self.held_back_until.is_some() {
+            self.set_priority_or_warn(ctx, 0);
         }
         // A later 0 in the file is the operator's edit, unless another rewrite comes first.
         self.has_seen_rewrite = false;
-        let priority = self.priority;
-        self.saved_zero = match outcome {
+        let priority = self.configured_priority;
+        self.zero_priority_in_config = match outcome {
             Ok(()) => {
                 ctx.log(&format!(
                     "redis-lock: a rewrite had saved the temporary {PRIORITY} 0, so the configuration file was \
                      rewritten with {priority}"
                 ));
-                SavedZero::No
+                ZeroPriorityInConfig::No
             }
             Err(error) => {
-                ctx.warn(&format!("redis-lock: {} {error}", self.wrong_file()));
-                SavedZero::Stuck
+                ctx.warn(&format!(
+                    "redis-lock: {} {error}",
+                    self.zero_priority_warning()
+                ));
+                ZeroPriorityInConfig::Stuck
             }
         };
-        self.store(ctx);
+        self.store_note(ctx);
     }
 
     /// Whether the priority, in memory or in the configuration file, is still to be restored.
     pub(crate) fn is_active(&self) -> bool {
-        self.held_until.is_some() || self.saved_zero == SavedZero::Unchecked
+        self.held_back_until.is_some()
+            || self.zero_priority_in_config == ZeroPriorityInConfig::Unchecked
     }
 
     /// The milliseconds until the hold ends at the latest. It is 0 only if the server is not held back.
     pub(crate) fn left_ms(&self) -> u64 {
-        let left = |end: MonotonicMillis| end.0.saturating_sub(after(0).0).max(1);
-        self.held_until.map_or(0, left)
+        let left = |end: MonotonicMillis| end.0.saturating_sub(deadline_after(0).0).max(1);
+        self.held_back_until.map_or(0, left)
     }
 
     /// The notes of `LOCK.DOCTOR`, without their prefix.
     pub(crate) fn advice(&self) -> impl Iterator<Item = String> {
-        let hold = self.held_until.map(|_| self.explanation());
-        let file = (self.saved_zero == SavedZero::Stuck).then(|| self.wrong_file());
+        let hold = self.held_back_until.map(|_| self.hold_back_explanation());
+        let file = (self.zero_priority_in_config == ZeroPriorityInConfig::Stuck)
+            .then(|| self.zero_priority_warning());
         hold.into_iter().chain(file)
     }
 
-    fn explanation(&self) -> String {
+    fn hold_back_explanation(&self) -> String {
         format!(
             "This replica is held back, since it was stopped while writes went on. It shows {PRIORITY} 0, so that \
              Sentinel does not promote it, until it has synced or for another {} s. If no server with newer data will \
              return, send CONFIG SET {PRIORITY} {}.",
             self.left_ms().div_ceil(1_000),
-            self.priority
+            self.configured_priority
         )
     }
 
-    fn wrong_file(&self) -> String {
+    fn zero_priority_warning(&self) -> String {
         format!(
             "The configuration file has the temporary {PRIORITY} 0 of a held-back replica, and could not be rewritten. \
              Change that line to {PRIORITY} {}.",
-            self.priority
+            self.configured_priority
         )
     }
 
-    fn apply(&self, ctx: Context<'_>, priority: u32) {
+    fn set_priority_or_warn(&self, ctx: Context<'_>, priority: u32) {
         if let Err(cause) = set_priority(ctx, priority) {
-            let own = self.priority;
+            let own = self.configured_priority;
             ctx.warn(&format!("redis-lock: {cause}. The real priority is {own}"));
         }
     }
 
-    fn try_store(&mut self) -> io::Result<()> {
-        self.file.store(Note {
-            is_stale: self.leaving_until.or(self.held_until).is_some(),
-            priority: match self.saved_zero {
-                SavedZero::No => 0,
-                SavedZero::Unchecked | SavedZero::Stuck => self.priority,
+    fn try_store_note(&mut self) -> io::Result<()> {
+        self.note_file.store(HoldBackNote {
+            is_stale: self.leaving_until.or(self.held_back_until).is_some(),
+            priority: match self.zero_priority_in_config {
+                ZeroPriorityInConfig::No => 0,
+                ZeroPriorityInConfig::Unchecked | ZeroPriorityInConfig::Stuck => {
+                    self.configured_priority
+                }
             },
         })
     }
 
-    fn store(&mut self, ctx: Context<'_>) {
-        if let Err(error) = self.try_store() {
+    fn store_note(&mut self, ctx: Context<'_>) {
+        if let Err(error) = self.try_store_note() {
             ctx.warn(&format!("redis-lock: {}", self.write_error(&error)));
         }
     }
 
     fn write_error(&self, error: &io::Error) -> String {
-        format!("cannot update {}: {error}", self.file.path().display())
+        format!("cannot update {}: {error}", self.note_file.path().display())
     }
 }
 
-fn after(ms: u64) -> MonotonicMillis {
+fn deadline_after(ms: u64) -> MonotonicMillis {
     MonotonicMillis(monotonic_clock().as_millis().0.saturating_add(ms))
 }
 

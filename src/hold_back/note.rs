@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 
 /// The content of the file. The default needs no file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Note {
+pub(super) struct HoldBackNote {
     /// Whether the server may lack writes, and has to sync before it can be promoted.
     pub(super) is_stale: bool,
     /// The operator's `replica-priority`, if the configuration file may have the module's 0 in its place. Otherwise 0.
     pub(super) priority: u32,
 }
 
-impl Note {
+impl HoldBackNote {
     /// The text has a fixed length, so it can be overwritten in place, also on a full disk. `redis-lock remove` reads
     /// the second line.
     fn text(self) -> String {
@@ -36,7 +36,7 @@ impl Note {
 pub(super) struct NoteFile {
     path: PathBuf,
     /// The last note that this run has stored. `None` if the file's content is not known.
-    stored: Option<Note>,
+    last_stored: Option<HoldBackNote>,
 }
 
 impl NoteFile {
@@ -46,7 +46,7 @@ impl NoteFile {
         let port = ctx.info(c"server", c"tcp_port").unwrap_or_default();
         Self {
             path: format!("./redis-lock-{port}.held-back").into(),
-            stored: None,
+            last_stored: None,
         }
     }
 
@@ -55,9 +55,9 @@ impl NoteFile {
     }
 
     /// Returns `None` if there is no file.
-    pub(super) fn read(&self) -> io::Result<Option<Note>> {
+    pub(super) fn read(&self) -> io::Result<Option<HoldBackNote>> {
         match fs::read_to_string(&self.path) {
-            Ok(text) => Note::parse(&text)
+            Ok(text) => HoldBackNote::parse(&text)
                 .map(Some)
                 .ok_or_else(|| ErrorKind::InvalidData.into()),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -67,15 +67,15 @@ impl NoteFile {
 
     /// Writes and syncs `note`, unless it is already stored. This blocks the main thread, but happens only a few times
     /// around a restart.
-    pub(super) fn store(&mut self, note: Note) -> io::Result<()> {
-        if self.stored.take() != Some(note) {
-            if note == Note::default() {
+    pub(super) fn store(&mut self, note: HoldBackNote) -> io::Result<()> {
+        if self.last_stored.take() != Some(note) {
+            if note == HoldBackNote::default() {
                 self.remove()?;
             } else {
                 write_synced(&self.path, note.text().as_bytes())?;
             }
         }
-        self.stored = Some(note);
+        self.last_stored = Some(note);
         Ok(())
     }
 
@@ -94,10 +94,10 @@ mod tests {
     #[test]
     fn saved_staleness_and_priority_round_trip_through_text_of_fixed_length() {
         for (is_stale, priority) in [(true, 0), (false, 100), (true, i32::MAX.cast_unsigned())] {
-            let note = Note { is_stale, priority };
-            assert_eq!(Note::parse(&note.text()), Some(note));
-            assert_eq!(note.text().len(), Note::default().text().len());
+            let note = HoldBackNote { is_stale, priority };
+            assert_eq!(HoldBackNote::parse(&note.text()), Some(note));
+            assert_eq!(note.text().len(), HoldBackNote::default().text().len());
         }
-        assert_eq!(Note::parse(""), None);
+        assert_eq!(HoldBackNote::parse(""), None);
     }
 }

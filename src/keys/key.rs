@@ -24,9 +24,9 @@ pub(crate) struct Holder {
 
 /// A summary of a lock's holders, for `LOCK.INFO`.
 #[derive(Default)]
-pub(crate) struct Holders {
+pub(crate) struct HoldersSummary {
     pub(crate) is_held: bool,
-    pub(crate) number: usize,
+    pub(crate) holder_count: usize,
     /// How many more permits than holders there are.
     pub(crate) extra_permits: usize,
     /// When the lock's key expires, if the lock is held and has a TTL.
@@ -34,14 +34,14 @@ pub(crate) struct Holders {
     /// The holder's token, or the highest token of a shared lock.
     pub(crate) token: Option<Token>,
     /// The holders selected by `COUNT` or `TOKEN`.
-    pub(crate) some: Vec<Holder>,
+    pub(crate) listed: Vec<Holder>,
     pub(crate) is_shared: bool,
     /// The storage format: `module`, `plain` or `hash`. Empty if the key does not exist.
     pub(crate) layout: &'static str,
 }
 
 /// When a key expires.
-pub(super) fn deadline(key: &KeyView<'_>) -> Option<Deadline> {
+pub(super) fn key_deadline(key: &KeyView<'_>) -> Option<Deadline> {
     key.deadline().map(Deadline)
 }
 
@@ -55,20 +55,20 @@ pub(super) fn state<'k>(
 ) -> Result<LockState<'k>, Refusal> {
     match key.kind() {
         Some(Kind::SortedSet) => share_set::state(key, requester, now, drops),
-        kind => exclusive(key, kind),
+        kind => read_exclusive(key, kind),
     }
 }
 
 /// Reads an exclusive lock from a string or hash key. Other types give `WRONGTYPE`.
-fn exclusive<'k>(key: &'k KeyView<'_>, kind: Option<Kind>) -> Result<LockState<'k>, Refusal> {
+fn read_exclusive<'k>(key: &'k KeyView<'_>, kind: Option<Kind>) -> Result<LockState<'k>, Refusal> {
     let hold = match kind {
         None => return Ok(LockState::Free),
-        Some(Kind::String) => Hold::of_string(key.string(), deadline(key)),
+        Some(Kind::String) => Hold::of_string(key.string(), key_deadline(key)),
         Some(Kind::Hash) => key
             // The field's name is the lock's owner. Read one byte more than the longest valid owner, or a longer name
             // could be truncated to a valid one and match the wrong client.
             .only_field::<{ MAX_OWNER_LEN + 1 }>()
-            .and_then(|(owner, count)| Hold::of_hash(owner, &count, deadline(key)))
+            .and_then(|(owner, count)| Hold::of_hash(owner, &count, key_deadline(key)))
             .ok_or(Refusal::WrongType)?,
         _ => return Err(Refusal::WrongType),
     };
@@ -80,13 +80,13 @@ pub(crate) fn holders(
     key: &mut OpenKey<'_>,
     now: UnixMillis,
     count: usize,
-) -> Result<Holders, Refusal> {
+) -> Result<HoldersSummary, Refusal> {
     let kind = key.kind();
     if kind == Some(Kind::SortedSet) {
         return share_set::holders(key, now, count);
     }
-    let LockState::Exclusive(hold) = exclusive(key, kind)? else {
-        return Ok(Holders::default());
+    let LockState::Exclusive(hold) = read_exclusive(key, kind)? else {
+        return Ok(HoldersSummary::default());
     };
     let holder = Holder {
         owner: hold.owner.iter().copied().take(MAX_OWNER_LEN).collect(),
@@ -95,13 +95,13 @@ pub(crate) fn holders(
         token: hold.token(),
         deadline: hold.deadline,
     };
-    Ok(Holders {
+    Ok(HoldersSummary {
         is_held: true,
-        number: 1,
+        holder_count: 1,
         extra_permits: 0,
         deadline: holder.deadline,
         token: holder.token,
-        some: vec![holder],
+        listed: vec![holder],
         is_shared: false,
         layout: match hold.layout {
             Layout::Module { .. } => "module",
@@ -116,12 +116,12 @@ pub(crate) fn holders_with_token(
     key: &mut OpenKey<'_>,
     now: UnixMillis,
     token: Token,
-) -> Result<Holders, Refusal> {
+) -> Result<HoldersSummary, Refusal> {
     let mut holders = holders(key, now, 1)?;
     if holders.is_shared {
-        holders.some = share_set::holders_of(key, token, now);
+        holders.listed = share_set::holders_with_token(key, token, now);
     } else {
-        holders.some.retain(|holder| holder.token == Some(token));
+        holders.listed.retain(|holder| holder.token == Some(token));
     }
     Ok(holders)
 }
@@ -136,7 +136,7 @@ pub(super) fn is_held_by(
     if kind == Some(Kind::SortedSet) {
         return share_set::is_held_by(key, token, now);
     }
-    Ok(match exclusive(key, kind)? {
+    Ok(match read_exclusive(key, kind)? {
         LockState::Exclusive(hold) => hold.token() == Some(token),
         _ => false,
     })
@@ -146,7 +146,7 @@ pub(super) fn is_held_by(
 pub(super) fn next_expiry(key: &KeyView<'_>, now: UnixMillis) -> Option<Deadline> {
     match key.kind()? {
         Kind::SortedSet => share_set::next_expiry(key, now),
-        Kind::String | Kind::Hash => deadline(key),
+        Kind::String | Kind::Hash => key_deadline(key),
         Kind::Other => None,
     }
 }
@@ -160,7 +160,7 @@ pub(super) fn grant(
     write: &GrantWrite,
 ) {
     match write {
-        GrantWrite::Record(record) => put(key, record),
+        GrantWrite::Record(record) => put_record(key, record),
         GrantWrite::Share(deadline, permits) => {
             share_set::add_share(key, owner, request, token, *deadline, *permits);
         }
@@ -168,7 +168,7 @@ pub(super) fn grant(
 }
 
 /// Writes an exclusive lock's encoded record as the key's string value, and sets the key's expiry.
-pub(super) fn put(key: &mut Key<'_>, put: &RecordWrite) {
+pub(super) fn put_record(key: &mut Key<'_>, put: &RecordWrite) {
     key.set(&put.value, put.deadline.map(|Deadline(at)| at));
 }
 
@@ -181,7 +181,7 @@ pub(super) fn renew(key: &mut Key<'_>, owner: Owner<'_>, deadline: Deadline) {
 }
 
 /// Whether a key contains a lock in one of this module's own formats.
-pub(crate) fn is_own_lock(key: &KeyView<'_>) -> bool {
+pub(crate) fn has_module_format(key: &KeyView<'_>) -> bool {
     match key.kind() {
         Some(Kind::String) => Record::parse(key.string()).is_some(),
         Some(Kind::SortedSet) => is_share_set(key),

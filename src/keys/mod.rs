@@ -6,8 +6,8 @@ mod share_set;
 mod slot;
 mod writes;
 
-pub(crate) use key::{Holders, holders, holders_with_token, is_own_lock};
-pub(crate) use slot::{absent_neighbour, check_served};
+pub(crate) use key::{HoldersSummary, has_module_format, holders, holders_with_token};
+pub(crate) use slot::{check_slot_is_served, unused_key_in_slot};
 pub(crate) use writes::{is_out_of_memory, write_error};
 
 use arguments::Printable;
@@ -27,7 +27,7 @@ use std::ptr;
 use writes::{Writable, probe_write};
 
 /// The keyspace notification name for a lock event.
-fn name_of(event: LockEvent) -> &'static CStr {
+fn event_name(event: LockEvent) -> &'static CStr {
     match event {
         LockEvent::Acquired => c"lock.acquired",
         LockEvent::Reentered => c"lock.reentered",
@@ -45,13 +45,13 @@ fn name_of(event: LockEvent) -> &'static CStr {
 ///
 /// The last key used stays open, since most commands use only one. It is closed before another key is opened or a
 /// server command is run on the key.
-pub(crate) struct Keys<'c> {
+pub(crate) struct ServerKeyspace<'c> {
     ctx: Context<'c>,
     /// The command's key argument. Reusing the server's string avoids an allocation.
-    named: Option<(Str<'c>, &'c [u8])>,
-    open: Option<Key<'c>>,
+    key_argument: Option<(Str<'c>, &'c [u8])>,
+    open_key: Option<Key<'c>>,
     /// The currently selected database. The client's original database, `client_db`, is selected again on drop.
-    db: i32,
+    selected_db: i32,
     client_db: i32,
     /// Whether writes are allowed, or `None` if that is not known yet. The result of a probe is cached here, since a
     /// server that refuses writes does so for all keys.
@@ -64,15 +64,15 @@ pub(crate) struct Keys<'c> {
 /// the work when hundreds of locks are read. Other expired holders are ignored until a later command removes them.
 const MAX_CLEANUPS: u32 = 4;
 
-impl<'c> Keys<'c> {
+impl<'c> ServerKeyspace<'c> {
     /// Creates the keyspace for a callback or a multi-key command.
     pub(crate) fn new(ctx: Context<'c>) -> Self {
         let db = ctx.db();
         Self {
             ctx,
-            named: None,
-            open: None,
-            db,
+            key_argument: None,
+            open_key: None,
+            selected_db: db,
             client_db: db,
             accepts_writes: None,
             cleanups_left: MAX_CLEANUPS,
@@ -88,13 +88,13 @@ impl<'c> Keys<'c> {
     }
 
     /// Creates the keyspace for a single-key command, and also returns that key's lock.
-    pub(crate) fn with_named(ctx: Context<'c>, key: Str<'c>) -> (Self, Lock<'c>) {
+    pub(crate) fn with_key_argument(ctx: Context<'c>, key: Str<'c>) -> (Self, Lock<'c>) {
         let mut keys = Self::new(ctx);
         let lock = Lock {
-            db: keys.db,
+            db: keys.selected_db,
             key: key.bytes(),
         };
-        keys.named = Some((key, lock.key));
+        keys.key_argument = Some((key, lock.key));
         (keys, lock)
     }
 
@@ -105,60 +105,60 @@ impl<'c> Keys<'c> {
         token: Token,
         now: UnixMillis,
     ) -> Result<bool, Refusal> {
-        key::is_held_by(self.key(lock), token, now)
+        key::is_held_by(self.open(lock), token, now)
     }
 
     /// The request id with which `owner` acquired this shared lock, if any.
-    pub(crate) fn request_of_share(
+    pub(crate) fn request_id_of_share(
         &mut self,
         lock: Lock<'_>,
         owner: Owner<'_>,
     ) -> Option<RequestIdBuf> {
-        share_set::request_of_share(self.key(lock), owner)
+        share_set::request_id_of_share(self.open(lock), owner)
     }
 
     /// Opens the lock's key, or reuses it if it is already open.
-    fn key(&mut self, lock: Lock<'_>) -> &mut Key<'c> {
+    fn open(&mut self, lock: Lock<'_>) -> &mut Key<'c> {
         if !self
-            .open
+            .open_key
             .as_ref()
             .is_some_and(|key| key.is(lock.db, lock.key))
         {
-            self.open = None;
-            self.select(lock.db);
+            self.open_key = None;
+            self.select_db(lock.db);
         }
-        self.open.get_or_insert_with(|| {
-            let name = match self.named {
+        self.open_key.get_or_insert_with(|| {
+            let name = match self.key_argument {
                 Some((name, bytes)) if ptr::eq(bytes, lock.key) => Name::Borrowed(name, bytes),
                 _ => Name::Owned(OwnedStr::new(lock.key)),
             };
-            Key::new(self.ctx, self.db, name)
+            Key::new(self.ctx, self.selected_db, name)
         })
     }
 
-    fn select(&mut self, db: i32) {
-        if self.db != db {
+    fn select_db(&mut self, db: i32) {
+        if self.selected_db != db {
             self.ctx.select(db);
-            self.db = db;
+            self.selected_db = db;
         }
     }
 
     /// Makes a trial write to the lock's key, to learn whether the server accepts writes and serves that key.
     fn probe_write(&mut self, lock: Lock<'_>) -> Writable {
-        self.open = None;
-        self.select(lock.db);
+        self.open_key = None;
+        self.select_db(lock.db);
         probe_write(self.ctx, lock.key)
     }
 }
 
-impl Drop for Keys<'_> {
+impl Drop for ServerKeyspace<'_> {
     fn drop(&mut self) {
-        self.open = None;
-        self.select(self.client_db);
+        self.open_key = None;
+        self.select_db(self.client_db);
     }
 }
 
-impl Keyspace for Keys<'_> {
+impl Keyspace for ServerKeyspace<'_> {
     fn state(
         &mut self,
         lock: Lock<'_>,
@@ -167,7 +167,7 @@ impl Keyspace for Keys<'_> {
     ) -> Result<LockState<'_>, Refusal> {
         let drops = self.cleanups_left > 0;
         self.cleanups_left = self.cleanups_left.saturating_sub(1);
-        key::state(self.key(lock), requester, now, drops)
+        key::state(self.open(lock), requester, now, drops)
     }
 
     fn can_read_other_keys(&self) -> bool {
@@ -175,15 +175,15 @@ impl Keyspace for Keys<'_> {
     }
 
     fn is_exclusive(&mut self, lock: Lock<'_>) -> bool {
-        self.key(lock).kind() == Some(Kind::String)
+        self.open(lock).kind() == Some(Kind::String)
     }
 
     fn sharers(&mut self, lock: Lock<'_>, limit: usize, now: UnixMillis) -> Option<Vec<OwnerBuf>> {
-        share_set::sharers(self.key(lock), limit, now)
+        share_set::sharers(self.open(lock), limit, now)
     }
 
     fn next_expiry(&mut self, lock: Lock<'_>, now: UnixMillis) -> Option<Deadline> {
-        key::next_expiry(self.key(lock), now)
+        key::next_expiry(self.open(lock), now)
     }
 
     fn grant(
@@ -194,35 +194,35 @@ impl Keyspace for Keys<'_> {
         token: Token,
         write: &GrantWrite,
     ) {
-        key::grant(self.key(lock), owner, request, token, write);
+        key::grant(self.open(lock), owner, request, token, write);
     }
 
     fn put_record(&mut self, lock: Lock<'_>, put: &RecordWrite) {
-        key::put(self.key(lock), put);
+        key::put_record(self.open(lock), put);
     }
 
     fn set_hash_count(&mut self, lock: Lock<'_>, owner: Owner<'_>, holds: u64) {
         let mut digits = itoa::Buffer::new();
         let count = digits.format(holds).as_bytes();
-        self.key(lock).set_field(owner.bytes(), count);
+        self.open(lock).set_field(owner.bytes(), count);
     }
 
     fn renew(&mut self, lock: Lock<'_>, owner: Owner<'_>, deadline: Deadline) {
-        key::renew(self.key(lock), owner, deadline);
+        key::renew(self.open(lock), owner, deadline);
     }
 
     fn remove_share(&mut self, lock: Lock<'_>, owner: Owner<'_>) {
-        share_set::remove_share(self.key(lock), owner);
+        share_set::remove_share(self.open(lock), owner);
     }
 
     fn delete(&mut self, lock: Lock<'_>) {
-        self.key(lock).delete();
+        self.open(lock).delete();
     }
 
     fn emit_event(&mut self, lock: Lock<'_>, event: LockEvent) {
-        match &mut self.open {
-            Some(key) if key.is(lock.db, lock.key) => key.notify(name_of(event)),
-            _ => self.ctx.notify_later(lock.db, lock.key, name_of(event)),
+        match &mut self.open_key {
+            Some(key) if key.is(lock.db, lock.key) => key.notify(event_name(event)),
+            _ => self.ctx.notify_later(lock.db, lock.key, event_name(event)),
         }
     }
 
@@ -268,8 +268,8 @@ impl Keyspace for Keys<'_> {
         if !self.ctx.is_out_of_memory() {
             return false;
         }
-        self.open = None;
-        self.select(lock.db);
+        self.open_key = None;
+        self.select_db(lock.db);
         // The probe tells how the last command found the server, which is out of date in a long run of timer callbacks.
         // So rely on it only to learn whether eviction helps.
         !self.ctx.may_evict() || is_out_of_memory(self.ctx, lock.key)
@@ -285,6 +285,6 @@ impl Keyspace for Keys<'_> {
     }
 
     fn acl_allows(&mut self, user: &[u8], lock: Lock<'_>) -> bool {
-        self.ctx.may_write(user, self.key(lock).name())
+        self.ctx.may_write(user, self.open(lock).name())
     }
 }

@@ -12,12 +12,12 @@ pub(super) fn redirection(ctx: Context<'_>, key: &[u8]) -> Refusal {
     let nodes = from_utf8(nodes.text()).unwrap_or_default();
     let preferred = ctx.setting("cluster-preferred-endpoint-type");
     // If the target is unknown, `TRYAGAIN` makes the client resend, and the server itself redirects it.
-    find(nodes, slot, &preferred).unwrap_or(Refusal::TryAgain)
+    find_redirection(nodes, slot, &preferred).unwrap_or(Refusal::TryAgain)
 }
 
 /// Builds the `MOVED` or `ASK` error for `slot` from the output of `CLUSTER NODES`, whose lines are
 /// `<id> <ip:port@cport[,hostname]> <flags> <primary> <ping> <pong> <epoch> <state> <slot> ...`
-fn find(nodes: &str, slot: u16, preferred: &str) -> Option<Refusal> {
+fn find_redirection(nodes: &str, slot: u16, preferred: &str) -> Option<Refusal> {
     let fields = nodes.lines().map(|line| line.split(' ').collect());
     let nodes: Vec<Vec<&str>> = fields.collect();
     let is_own = |node: &&Vec<&str>| node.get(2).is_some_and(|flags| flags.contains("myself"));
@@ -34,7 +34,7 @@ fn find(nodes: &str, slot: u16, preferred: &str) -> Option<Refusal> {
     }
     let node = nodes.iter().find(|node| {
         let slots = node.get(8..).unwrap_or_default();
-        slots.iter().any(|range| covers(range, slot))
+        slots.iter().any(|range| range_has_slot(range, slot))
     })?;
     (!is_own(&node)).then_some(())?;
     let address = endpoint(node.get(1)?, preferred)?;
@@ -54,7 +54,7 @@ fn endpoint(address: &str, preferred: &str) -> Option<String> {
 }
 
 /// Whether a slot is in `<slot>` or `<first>-<last>`.
-fn covers(range: &str, slot: u16) -> bool {
+fn range_has_slot(range: &str, slot: u16) -> bool {
     let (first, last) = range.split_once('-').unwrap_or((range, range));
     matches!((first.parse(), last.parse()), (Ok(first), Ok(last)) if (first..=last).contains(&slot))
 }
@@ -88,7 +88,7 @@ c :0@0 master,noaddr - 0 1 3 connected 102
 
     #[test]
     fn find_returns_moved_or_ask_according_to_cluster_nodes() {
-        let find = |nodes, slot| find(nodes, slot, "ip");
+        let find = |nodes, slot| find_redirection(nodes, slot, "ip");
         let moved = |text: &str| Some(Refusal::Moved(text.to_owned()));
         assert_eq!(find(NODES, 100), moved("100 127.0.0.1:7002"));
         assert_eq!(find(NODES, 300), moved("300 127.0.0.1:7002"));

@@ -3,7 +3,7 @@
 //! Changes are replicated as plain `ZADD` and `ZREM`, with a `PEXPIREAT` that keeps the key's expiry at the latest
 //! deadline. Removing the last share deletes the key.
 
-use super::key::{Holder, Holders, deadline};
+use super::key::{Holder, HoldersSummary, key_deadline};
 use crate::clock::wall_clock;
 use lock::fence::Token;
 use lock::lease::Deadline;
@@ -17,7 +17,7 @@ use module_api::{Key, KeyView, Kind, OpenKey, Scores, Side, Value, call};
 
 /// The score range of the permits whose leases are still valid at `now`: the `o:` members of shares with one permit,
 /// and the `p:` members of the others.
-fn lasting(now: UnixMillis) -> Scores {
+fn unexpired_range(now: UnixMillis) -> Scores {
     Scores {
         min: share::integer_to_score(now.0),
         max: share::integer_to_score(MAX_DEADLINE.0),
@@ -26,7 +26,7 @@ fn lasting(now: UnixMillis) -> Scores {
 }
 
 /// The score range of the permits whose leases have expired at `now`.
-fn expired(now: UnixMillis) -> Scores {
+fn expired_range(now: UnixMillis) -> Scores {
     Scores {
         min: 0.0,
         max: share::integer_to_score(now.0),
@@ -35,7 +35,7 @@ fn expired(now: UnixMillis) -> Scores {
 }
 
 /// The score range of the holders of several permits whose deadline is at least `from`, and before `until`.
-fn summaries(from: Deadline, until: Deadline) -> Scores {
+fn summary_range(from: Deadline, until: Deadline) -> Scores {
     Scores {
         min: ShareSummary::score_boundary(from),
         max: ShareSummary::score_boundary(until),
@@ -44,7 +44,7 @@ fn summaries(from: Deadline, until: Deadline) -> Scores {
 }
 
 /// The score range of the token (`t:`) and request id (`r:`) members of the shares that have `token`.
-fn of_token(token: Token) -> Scores {
+fn token_range(token: Token) -> Scores {
     let score = share::integer_to_score(share::score_of_token(token));
     Scores {
         min: score,
@@ -62,7 +62,7 @@ const TOKENS: Scores = Scores {
 };
 
 /// The score range of all valid deadlines. Scores above `MAX_DEADLINE` are not deadlines.
-fn deadlines() -> Scores {
+fn deadline_range() -> Scores {
     Scores {
         min: 0.0,
         max: share::integer_to_score(MAX_DEADLINE.0) + 1.0,
@@ -80,7 +80,7 @@ pub(super) fn state<'k>(
     now: UnixMillis,
     drops: bool,
 ) -> Result<LockState<'k>, Refusal> {
-    check_mark(set)?;
+    check_is_share_set(set)?;
     let next_expiry = if drops {
         drop_expired(set, now)
     } else {
@@ -115,7 +115,7 @@ pub(super) fn state<'k>(
 
 /// The highest token of any share, including expired ones.
 fn highest_token(set: &KeyView<'_>) -> Option<Token> {
-    first(set, TOKENS, Side::Lowest).and_then(share::token_of_score)
+    first_score(set, TOKENS, Side::Lowest).and_then(share::token_of_score)
 }
 
 /// Whether a sorted set stores a shared lock, which the `MARK` member indicates.
@@ -124,7 +124,7 @@ pub(super) fn is_share_set(set: &KeyView<'_>) -> bool {
 }
 
 /// Fails with `WRONGTYPE` unless the sorted set has the `MARK` member, which identifies it as a lock.
-fn check_mark(set: &KeyView<'_>) -> Result<(), Refusal> {
+fn check_is_share_set(set: &KeyView<'_>) -> Result<(), Refusal> {
     if is_share_set(set) {
         Ok(())
     } else {
@@ -144,17 +144,17 @@ fn share_of(set: &KeyView<'_>, owner: Owner<'_>, now: UnixMillis) -> Option<(Dea
         let first = share::permit_members(token_of(set, owner)?, permits).next()?;
         (share::deadline_of_score(set.score(&first)?)?, permits)
     };
-    (!deadline.has_expired(now)).then(|| (capped(set, deadline), permits))
+    (!deadline.has_expired(now)).then(|| (cap_at_key_expiry(set, deadline), permits))
 }
 
 /// The token and permits of `owner`'s share, if it has several.
-fn several_of(set: &KeyView<'_>, owner: Owner<'_>) -> Option<(Token, Permits)> {
+fn multi_permit_share_of(set: &KeyView<'_>, owner: Owner<'_>) -> Option<(Token, Permits)> {
     let summary = ShareSummary::of_score(set.score(&share::holder_member(owner))?)?;
     Some((token_of(set, owner)?, summary.permits))
 }
 
 /// The members that store the deadline of a share with several permits.
-fn lease_of_several(
+fn multi_permit_lease_members(
     owner: Owner<'_>,
     token: Token,
     deadline: Deadline,
@@ -170,18 +170,18 @@ fn lease_of_several(
 }
 
 /// Caps a share's deadline at the key's own expiry.
-fn capped(set: &KeyView<'_>, of_share: Deadline) -> Deadline {
-    deadline(set).map_or(of_share, |of_key| of_key.min(of_share))
+fn cap_at_key_expiry(set: &KeyView<'_>, of_share: Deadline) -> Deadline {
+    key_deadline(set).map_or(of_share, |of_key| of_key.min(of_share))
 }
 
 /// When the next share expires, or `None` if all have expired.
 pub(super) fn next_expiry(set: &KeyView<'_>, now: UnixMillis) -> Option<Deadline> {
-    deadline_of(set, first(set, lasting(now), Side::Lowest)?)
+    deadline_of(set, first_score(set, unexpired_range(now), Side::Lowest)?)
 }
 
 /// Converts a score to a deadline, capped at the key's expiry.
 fn deadline_of(set: &KeyView<'_>, score: f64) -> Option<Deadline> {
-    share::deadline_of_score(score).map(|deadline| capped(set, deadline))
+    share::deadline_of_score(score).map(|deadline| cap_at_key_expiry(set, deadline))
 }
 
 /// Whether an unexpired share has this token. Also removes a batch of expired shares.
@@ -190,18 +190,18 @@ pub(super) fn is_held_by(
     token: Token,
     now: UnixMillis,
 ) -> Result<bool, Refusal> {
-    check_mark(set)?;
+    check_is_share_set(set)?;
     drop_expired(set, now);
-    Ok(!holders_of(set, token, now).is_empty())
+    Ok(!holders_with_token(set, token, now).is_empty())
 }
 
 /// The current holders whose share has this token.
-pub(super) fn holders_of(set: &KeyView<'_>, token: Token, now: UnixMillis) -> Vec<Holder> {
+pub(super) fn holders_with_token(set: &KeyView<'_>, token: Token, now: UnixMillis) -> Vec<Holder> {
     let holder = |member: &Member| {
         let owner = share::owner_of_token(member)?;
         describe(set, owner, Some(token), now)
     };
-    let members = members(set, of_token(token));
+    let members = members(set, token_range(token));
     members.iter().filter_map(holder).collect()
 }
 
@@ -237,7 +237,7 @@ fn count_permits(set: &mut OpenKey<'_>, now: UnixMillis) -> usize {
         }
     });
     // Fall back to a scan if `ZCOUNT` is renamed or disabled.
-    count.unwrap_or_else(|| members(set, lasting(now)).len())
+    count.unwrap_or_else(|| members(set, unexpired_range(now)).len())
 }
 
 /// Summarizes a shared lock's current holders, and lists up to `count` of them, earliest expiry first.
@@ -245,8 +245,8 @@ pub(super) fn holders(
     set: &mut OpenKey<'_>,
     now: UnixMillis,
     count: usize,
-) -> Result<Holders, Refusal> {
-    check_mark(set)?;
+) -> Result<HoldersSummary, Refusal> {
+    check_is_share_set(set)?;
     let in_use = count_permits(set, now);
     let set: &KeyView<'_> = set;
     let some: Vec<Holder> = first_holders(set, now, count)
@@ -258,7 +258,7 @@ pub(super) fn holders(
         .collect();
     let mut extra_permits = 0;
     if some.len() < in_use {
-        let lasting = summaries(Deadline(now.0), MAX_DEADLINE);
+        let lasting = summary_range(Deadline(now.0), MAX_DEADLINE);
         set.walk(lasting, Side::Lowest, |_, score| {
             let permits = ShareSummary::of_score(score).map_or(1, |summary| summary.permits.get());
             extra_permits += usize::from(permits - 1);
@@ -266,17 +266,17 @@ pub(super) fn holders(
         });
     }
     let number = in_use.saturating_sub(extra_permits).max(some.len());
-    Ok(Holders {
+    Ok(HoldersSummary {
         is_held: !some.is_empty(),
-        number,
+        holder_count: number,
         extra_permits: in_use.saturating_sub(number),
-        deadline: deadline(set).filter(|_| number > 0),
+        deadline: key_deadline(set).filter(|_| number > 0),
         token: if some.len() < number {
             highest_token(set)
         } else {
             some.iter().filter_map(|holder| holder.token).max()
         },
-        some,
+        listed: some,
         is_shared: true,
         layout: "module",
     })
@@ -295,7 +295,7 @@ pub(super) fn sharers(set: &KeyView<'_>, limit: usize, now: UnixMillis) -> Optio
 /// not on how many permits they have.
 fn first_holders(set: &KeyView<'_>, now: UnixMillis, count: usize) -> Vec<(f64, Member)> {
     let mut found = Vec::new();
-    let mut range = lasting(now);
+    let mut range = unexpired_range(now);
     let mut skips = 0;
     while skips <= count {
         let mut permits_at = None;
@@ -314,7 +314,7 @@ fn first_holders(set: &KeyView<'_>, now: UnixMillis, count: usize) -> Vec<(f64, 
     }
     if skips > 0 {
         let most = found.len() + count;
-        let lasting = summaries(Deadline(now.0), MAX_DEADLINE);
+        let lasting = summary_range(Deadline(now.0), MAX_DEADLINE);
         set.walk(lasting, Side::Lowest, |member, score| {
             if let Some(summary) = ShareSummary::of_score(score) {
                 found.push((
@@ -353,7 +353,7 @@ pub(super) fn add_share(
         // If the owner held this lock before, remove the member with its old request id. The id is part of the member's
         // name, so `ZADD` would not overwrite it.
         let request = request.map(|request| share::request_member(request, owner));
-        let mut earlier = members_of_one(set, owner);
+        let mut earlier = grant_members_of_one(set, owner);
         earlier.retain(|member| {
             share::request_id_of(member, owner).is_some() && Some(member) != request.as_ref()
         });
@@ -365,7 +365,7 @@ pub(super) fn add_share(
         members.push((0.0, Member::from_slice(MARK)));
     }
     if permits.are_several() {
-        members.extend(lease_of_several(owner, token, deadline, permits));
+        members.extend(multi_permit_lease_members(owner, token, deadline, permits));
     } else {
         members.push((
             share::integer_to_score(deadline.0),
@@ -379,8 +379,8 @@ pub(super) fn add_share(
 
 /// Moves the deadline of an owner's share.
 pub(super) fn renew(set: &mut Key<'_>, owner: Owner<'_>, deadline: Deadline) {
-    if let Some((token, permits)) = several_of(set, owner) {
-        let members: Vec<_> = lease_of_several(owner, token, deadline, permits).collect();
+    if let Some((token, permits)) = multi_permit_share_of(set, owner) {
+        let members: Vec<_> = multi_permit_lease_members(owner, token, deadline, permits).collect();
         add(set, &members);
     } else {
         add(
@@ -395,9 +395,9 @@ pub(super) fn renew(set: &mut Key<'_>, owner: Owner<'_>, deadline: Deadline) {
 
 /// Removes `owner`'s share, and deletes the key if no other share is left.
 pub(super) fn remove_share(set: &mut Key<'_>, owner: Owner<'_>) {
-    let mut members = members_of_one(set, owner);
+    let mut members = grant_members_of_one(set, owner);
     members.push(share::holder_member(owner));
-    if let Some((token, permits)) = several_of(set, owner) {
+    if let Some((token, permits)) = multi_permit_share_of(set, owner) {
         members.extend(share::permit_members(token, permits));
     }
     remove(set, &members);
@@ -405,7 +405,7 @@ pub(super) fn remove_share(set: &mut Key<'_>, owner: Owner<'_>) {
 
 /// Removes a batch of expired shares. Returns the next deadline, or `None` if no valid share is left.
 fn drop_expired(set: &mut Key<'_>, now: UnixMillis) -> Option<Deadline> {
-    let earliest = first(set, deadlines(), Side::Lowest)?;
+    let earliest = first_score(set, deadline_range(), Side::Lowest)?;
     if earliest >= share::integer_to_score(now.0) {
         return deadline_of(set, earliest);
     }
@@ -416,7 +416,10 @@ fn drop_expired(set: &mut Key<'_>, now: UnixMillis) -> Option<Deadline> {
 /// Removes up to `count` expired permits, and the other members of expired shares.
 fn drop_batch(set: &mut Key<'_>, now: UnixMillis, count: usize) {
     let mut gone = Vec::new();
-    for range in [expired(now), summaries(Deadline(0), Deadline(now.0))] {
+    for range in [
+        expired_range(now),
+        summary_range(Deadline(0), Deadline(now.0)),
+    ] {
         let most = gone.len() + count;
         set.walk(range, Side::Lowest, |member, _| {
             gone.push(Member::from_slice(member));
@@ -429,7 +432,7 @@ fn drop_batch(set: &mut Key<'_>, now: UnixMillis, count: usize) {
     let owners = gone
         .iter()
         .filter_map(|member| share::owner_of_holder(member));
-    let mut members = members_of(set, &owners.collect::<Vec<_>>());
+    let mut members = grant_members_of(set, &owners.collect::<Vec<_>>());
     members.append(&mut gone);
     remove(set, &members);
 }
@@ -442,7 +445,7 @@ fn token_of(set: &KeyView<'_>, owner: Owner<'_>) -> Option<Token> {
 
 /// The token (`t:`) and request id (`r:`) members of these owners. On a quorum node, several owners can have the same
 /// token, so the members that are found by token must be filtered by owner.
-fn members_of(set: &KeyView<'_>, owners: &[Owner<'_>]) -> Vec<Member> {
+fn grant_members_of(set: &KeyView<'_>, owners: &[Owner<'_>]) -> Vec<Member> {
     let mut tokens: Vec<Token> = owners
         .iter()
         .filter_map(|owner| token_of(set, *owner))
@@ -454,24 +457,24 @@ fn members_of(set: &KeyView<'_>, owners: &[Owner<'_>]) -> Vec<Member> {
     };
     tokens
         .into_iter()
-        .flat_map(|token| members(set, of_token(token)))
+        .flat_map(|token| members(set, token_range(token)))
         .filter(is_theirs)
         .collect()
 }
 
-/// Like [`members_of`], but cheaper for one owner.
-fn members_of_one(set: &KeyView<'_>, owner: Owner<'_>) -> Vec<Member> {
+/// Like [`grant_members_of`], but cheaper for one owner.
+fn grant_members_of_one(set: &KeyView<'_>, owner: Owner<'_>) -> Vec<Member> {
     let Some(token) = token_of(set, owner) else {
         return Vec::new();
     };
-    let mut found = members(set, of_token(token));
+    let mut found = members(set, token_range(token));
     found.retain(|member| share::owner_of_grant(member) == Some(owner));
     found
 }
 
 /// The request id stored with `owner`'s share, if any.
-pub(super) fn request_of_share(set: &KeyView<'_>, owner: Owner<'_>) -> Option<RequestIdBuf> {
-    members_of_one(set, owner)
+pub(super) fn request_id_of_share(set: &KeyView<'_>, owner: Owner<'_>) -> Option<RequestIdBuf> {
+    grant_members_of_one(set, owner)
         .iter()
         .find_map(|member| share::request_id_of(member, owner))
         .map(RequestIdBuf::from)
@@ -480,7 +483,7 @@ pub(super) fn request_of_share(set: &KeyView<'_>, owner: Owner<'_>) -> Option<Re
 /// Adds or updates members, and updates the key's expiry.
 fn add(set: &mut Key<'_>, members: &[(f64, Member)]) {
     set.add_members(members);
-    move_deadline(set);
+    update_key_expiry(set);
 }
 
 /// Removes members, or deletes the whole key if no share would remain.
@@ -489,36 +492,37 @@ fn remove(set: &mut Key<'_>, members: &[Member]) {
     // permits of a large share.
     if members.len() > 3 * DROPPED_AT_ONCE {
         set.remove_members(members);
-        if first(set, deadlines(), Side::Lowest).is_some() {
-            move_deadline(set);
+        if first_score(set, deadline_range(), Side::Lowest).is_some() {
+            update_key_expiry(set);
         } else {
             set.delete();
         }
         return;
     }
     let mut has_others = false;
-    set.walk(deadlines(), Side::Lowest, |member, _| {
+    set.walk(deadline_range(), Side::Lowest, |member, _| {
         has_others = !members.iter().any(|removed| removed.as_slice() == member);
         !has_others
     });
     if has_others {
         set.remove_members(members);
-        move_deadline(set);
+        update_key_expiry(set);
     } else {
         set.delete();
     }
 }
 
 /// Sets the key's expiry to the latest deadline of any share, if it differs.
-fn move_deadline(set: &mut Key<'_>) {
-    let latest = first(set, deadlines(), Side::Highest).and_then(share::deadline_of_score);
-    if let Some(latest) = latest.filter(|latest| deadline(set) != Some(*latest)) {
+fn update_key_expiry(set: &mut Key<'_>) {
+    let latest =
+        first_score(set, deadline_range(), Side::Highest).and_then(share::deadline_of_score);
+    if let Some(latest) = latest.filter(|latest| key_deadline(set) != Some(*latest)) {
         set.expire_at(latest.0);
     }
 }
 
 /// The lowest or highest score in a range.
-fn first(set: &KeyView<'_>, range: Scores, side: Side) -> Option<f64> {
+fn first_score(set: &KeyView<'_>, range: Scores, side: Side) -> Option<f64> {
     let mut found = None;
     set.walk(range, side, |_, score| {
         found = Some(score);

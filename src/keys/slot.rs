@@ -16,7 +16,7 @@ pub(super) fn slot_of(key: &[u8]) -> u16 {
 ///
 /// The name is `key` prefixed with zero bytes, which change neither the hash tag nor the CRC. Wrapping `key` in braces
 /// instead would not work for a key such as `a}b`.
-pub(crate) fn absent_neighbour(key: &[u8]) -> Vec<u8> {
+pub(crate) fn unused_key_in_slot(key: &[u8]) -> Vec<u8> {
     [&[0; 32], key].concat()
 }
 
@@ -40,7 +40,7 @@ fn hashed_part(key: &[u8]) -> &[u8] {
 /// While a slot migrates, a key that is missing here may be on the other node. Checking the keys one by one would not
 /// detect that, because an importing node accepts any single key after `ASKING`. So all keys go into one `EXISTS`,
 /// which the server then refuses if some are missing.
-pub(crate) fn check_served<'k>(
+pub(crate) fn check_slot_is_served<'k>(
     ctx: Context<'_>,
     keys: impl IntoIterator<Item = &'k [u8]>,
 ) -> Result<(), Error> {
@@ -68,7 +68,7 @@ mod tests {
     #[test]
     fn absent_neighbour_returns_another_key_in_the_same_slot() {
         for key in ["", "foo", "a{foo}b", "{foo", "a}b", "{}foo", "\0"] {
-            let neighbour = absent_neighbour(key.as_bytes());
+            let neighbour = unused_key_in_slot(key.as_bytes());
             assert_ne!(neighbour, key.as_bytes());
             assert_eq!(slot_of(&neighbour), slot_of(key.as_bytes()), "{key}");
         }

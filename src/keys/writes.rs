@@ -22,7 +22,7 @@ pub(super) enum Writable {
 /// migrating and the key is already gone.
 pub(super) fn probe_write(ctx: Context<'_>, key: &[u8]) -> Writable {
     match probe_expiry(ctx, key) {
-        Value::Error(_, kind) if is_about_server(kind) => Writable::NotNow,
+        Value::Error(_, kind) if refuses_all_writes(kind) => Writable::NotNow,
         Value::Error(..) => Writable::NotHere,
         _ => Writable::Yes,
     }
@@ -31,7 +31,7 @@ pub(super) fn probe_write(ctx: Context<'_>, key: &[u8]) -> Writable {
 /// If the server currently refuses all writes, returns the text of its error.
 pub(crate) fn write_error(ctx: Context<'_>, key: &[u8]) -> Option<Vec<u8>> {
     match probe_expiry(ctx, key) {
-        Value::Error(text, kind) if is_about_server(kind) => Some(text),
+        Value::Error(text, kind) if refuses_all_writes(kind) => Some(text),
         _ => None,
     }
 }
@@ -42,7 +42,7 @@ fn probe_expiry(ctx: Context<'_>, key: &[u8]) -> Value {
 
 /// Whether an `RM_Call` error means that all writes are refused: `ESPIPE` (`NotSeekable`), `EROFS` or `ENETDOWN`. The
 /// server sets `ESPIPE` when, for example, it has too few replicas or cannot write to disk.
-fn is_about_server(kind: ErrorKind) -> bool {
+fn refuses_all_writes(kind: ErrorKind) -> bool {
     matches!(
         kind,
         ErrorKind::NotSeekable | ErrorKind::ReadOnlyFilesystem | ErrorKind::NetworkDown

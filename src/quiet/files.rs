@@ -1,11 +1,11 @@
 //! The files that a server keeps next to its append-only file (AOF), so that after a restart it knows whether the AOF
 //! has every lock.
 
-use super::settings::forgets_nothing;
-use super::state::SafeFile;
+use super::settings::syncs_every_write;
+use super::state::AofContents;
 use crate::clock::clocks;
 use crate::locks::Locks;
-use crate::marker::{Marker, beside_aof};
+use crate::marker::{MarkerFile, path_beside_aof};
 use crate::token_ceiling::TokenCeiling;
 use lock::failover::trusts_own_aof;
 use lock::quiet::QuietTime;
@@ -15,15 +15,15 @@ use module_api::Context;
 impl Locks {
     /// Reads the files that the previous run left: the markers that flag an incomplete AOF, and the upper bound on
     /// voted tokens. Then records whether the AOF can be trusted to have all locks and votes.
-    pub(super) fn find_files(&mut self, ctx: Context<'_>) {
+    pub(super) fn read_startup_files(&mut self, ctx: Context<'_>) {
         let quiet = &mut self.quiet;
-        quiet.locks_marker = Marker::find(beside_aof(ctx, "quiet-locks"));
-        quiet.votes_marker = Marker::find(beside_aof(ctx, "quiet-votes"));
-        let (ceiling, highest) = TokenCeiling::read(ctx, beside_aof(ctx, "tokens"));
+        quiet.locks_marker = MarkerFile::find(path_beside_aof(ctx, "quiet-locks"));
+        quiet.votes_marker = MarkerFile::find(path_beside_aof(ctx, "quiet-votes"));
+        let (ceiling, highest) = TokenCeiling::read(ctx, path_beside_aof(ctx, "tokens"));
         quiet.token_ceiling = ceiling;
         self.engine.fence.raise_vote_floor(highest.unwrap_or(0));
-        quiet.is_durable = forgets_nothing(ctx);
-        quiet.safe_file = quiet.is_durable.then_some(SafeFile {
+        quiet.is_durable = syncs_every_write(ctx);
+        quiet.startup_aof = quiet.is_durable.then_some(AofContents {
             has_all_locks: !quiet.locks_marker.is_on_disk()
                 && trusts_own_aof(quiet.needed_replicas, ctx.is_in_cluster()),
             has_all_votes: !quiet.votes_marker.is_on_disk() && highest.is_some(),
@@ -34,7 +34,7 @@ impl Locks {
     /// synced on every write is flagged too, since the server may restart with settings under which it would trust that
     /// file.
     pub(crate) fn write_markers(&mut self, ctx: Context<'_>) {
-        self.quiet.is_durable = forgets_nothing(ctx);
+        self.quiet.is_durable = syncs_every_write(ctx);
         self.write_missing_markers(ctx);
     }
 
@@ -50,8 +50,8 @@ impl Locks {
     fn write_missing_markers(&mut self, ctx: Context<'_>) {
         let is_durable = self.quiet.is_durable;
         for (marker, quiet) in self.markers() {
-            let has_file = is_durable || ctx.has_aof() || marker.has_folder();
-            if has_file && file_may_lack_locks(ctx, is_durable, quiet) {
+            let has_file = is_durable || ctx.has_aof() || marker.has_aof_folder();
+            if has_file && aof_may_lack_locks(ctx, is_durable, quiet) {
                 marker.write(ctx);
             }
         }
@@ -62,7 +62,7 @@ impl Locks {
         let is_durable = self.quiet.is_durable;
         for (marker, quiet) in self.markers() {
             if marker.is_on_disk()
-                && !file_may_lack_locks(ctx, is_durable, quiet)
+                && !aof_may_lack_locks(ctx, is_durable, quiet)
                 && !awaits_rewrite(ctx)
             {
                 marker.remove(ctx);
@@ -73,7 +73,7 @@ impl Locks {
     /// When to try removing `locks_marker`, the file that flags the AOF as incomplete. This is when the pause in
     /// granting (the quiet time) ends, so that a restart just afterwards need not cause another pause. `None` if there
     /// is no marker, or no pause with a known end.
-    pub(crate) fn marker_due(&self) -> Option<MonotonicMillis> {
+    pub(crate) fn marker_removal_time(&self) -> Option<MonotonicMillis> {
         let until = self.engine.quiet.until();
         until.filter(|_| self.quiet.locks_marker.is_on_disk())
     }
@@ -87,15 +87,15 @@ impl Locks {
         }
     }
 
-    fn markers(&mut self) -> [(&mut Marker, QuietTime); 2] {
+    fn markers(&mut self) -> [(&mut MarkerFile, QuietTime); 2] {
         [
             (&mut self.quiet.locks_marker, self.engine.quiet),
-            (&mut self.quiet.votes_marker, self.quiet.votes),
+            (&mut self.quiet.votes_marker, self.quiet.vote_pause),
         ]
     }
 }
 
-fn file_may_lack_locks(ctx: Context<'_>, is_durable: bool, quiet: QuietTime) -> bool {
+fn aof_may_lack_locks(ctx: Context<'_>, is_durable: bool, quiet: QuietTime) -> bool {
     !is_durable || ctx.is_replica() || quiet.left_ms(clocks()) > 0
 }
 

@@ -20,7 +20,7 @@ mod report;
 mod settings;
 mod state;
 
-pub(crate) use state::{QuietTimes, Replicas};
+pub(crate) use state::{QuietTimes, ReplicaDependence};
 
 use super::clock::{clocks, monotonic_clock};
 use super::error::Error;
@@ -28,15 +28,15 @@ use super::locks::Locks;
 use lock::failover::may_start_quiet_countdown;
 use lock::lease::Ttl;
 use module_api::Context;
-use settings::{has_needed_replicas, timing};
+use settings::{failover_timing, has_needed_replicas};
 use std::mem;
 
 impl Locks {
     /// Starts the pauses in granting and voting (the quiet times) when the module is loaded. The server may have been
     /// running for a while by then, so its uptime is passed on as time already waited.
-    pub(crate) fn quiet_after_start(&mut self, ctx: Context<'_>) {
-        self.find_files(ctx);
-        if proof::is_linked(ctx) {
+    pub(crate) fn begin_quiet_after_start(&mut self, ctx: Context<'_>) {
+        self.read_startup_files(ctx);
+        if proof::is_synced_replica(ctx) {
             self.quiet.failover.on_synced();
         }
         // The server computes its uptime from timestamps in whole seconds, so it can be almost one second too high.
@@ -51,12 +51,12 @@ impl Locks {
     /// `passed_ms`, and its countdown starts once there are enough replicas.
     fn begin_quiet(&mut self, ctx: Context<'_>, passed_ms: u64) {
         let now = monotonic_clock().as_millis();
-        let votes = &mut self.quiet.votes;
+        let votes = &mut self.quiet.vote_pause;
         votes.begin(self.quorum_max_ttl_ms, passed_ms, now);
         let longest = self.engine.max_ttl.longest_lease_ms(now);
         if longest > 0 && !ctx.is_replica() {
             self.quiet.failover.isolation.begin_as_primary();
-            let ms = timing(ctx, longest).quiet_ms;
+            let ms = failover_timing(ctx, longest).quiet_ms;
             if has_needed_replicas(ctx) {
                 self.engine.quiet.begin(ms, passed_ms, now);
             } else {
@@ -69,54 +69,54 @@ impl Locks {
     /// If the server is starting from an AOF that is known to have all locks, ends the pause in granting (the quiet
     /// time). Likewise ends the pause in voting if the AOF is known to have all votes.
     pub(crate) fn on_loading(&mut self, ctx: Context<'_>, begins_aof: bool) {
-        if begins_aof && let Some(file) = self.quiet.safe_file.take() {
+        if begins_aof && let Some(file) = self.quiet.startup_aof.take() {
             if file.has_all_locks {
                 self.engine.end_quiet();
             }
             if file.has_all_votes {
-                self.end_quiet_of_votes();
+                self.end_vote_pause();
             }
             self.remove_markers(ctx);
         }
     }
 
     /// Updates the pauses in granting and voting (the quiet times), and logs them as needed. Called on each cron tick.
-    pub(crate) fn review_quiet(&mut self, ctx: Context<'_>) {
+    pub(crate) fn update_quiet_times(&mut self, ctx: Context<'_>) {
         if !mem::replace(&mut self.quiet.is_startup_done, true) {
             // Startup is over. An AOF that is loaded later must not end the pause in granting locks.
-            self.quiet.safe_file = None;
+            self.quiet.startup_aof = None;
             self.restore_markers(ctx);
         }
-        if self.review_replicas(ctx) {
+        if self.update_doubt(ctx) {
             ctx.ask_replicas_to_acknowledge();
         }
         let now = clocks();
         if may_start_quiet_countdown(self.engine.quiet, now) && has_needed_replicas(ctx) {
             self.engine.quiet.start_countdown(now.monotonic.as_millis());
         }
-        if self.quiet.replicas != Replicas::Irrelevant {
-            self.note_majority(ctx);
+        if self.quiet.replica_dependence != ReplicaDependence::Irrelevant {
+            self.record_enough_replicas(ctx);
         }
         self.send_proof(ctx);
         self.remove_markers(ctx);
         self.quiet.report.log(ctx, self.engine.quiet);
-        self.quiet.report.log_votes(ctx, self.quiet.votes);
+        self.quiet.report.log_vote_pause(ctx, self.quiet.vote_pause);
     }
 
     /// The `LOCK.DOCTOR` lines that explain a current pause in granting or voting.
     pub(crate) fn quiet_advice(&self) -> impl Iterator<Item = String> {
         let report = &self.quiet.report;
         let advice = report.advice(self.engine.quiet).into_iter();
-        advice.chain(report.advice_on_votes(self.quiet.votes))
+        advice.chain(report.advice_on_votes(self.quiet.vote_pause))
     }
 
     /// Milliseconds until this node may vote again, or 0.
-    pub(crate) fn votes_left_ms(&self) -> u64 {
-        self.quiet.votes.left_ms(clocks())
+    pub(crate) fn vote_pause_left_ms(&self) -> u64 {
+        self.quiet.vote_pause.left_ms(clocks())
     }
 
-    fn end_quiet_of_votes(&mut self) {
-        if self.quiet.votes.end() {
+    fn end_vote_pause(&mut self) {
+        if self.quiet.vote_pause.end() {
             self.engine.fence.raise_floor_to_now(clocks().wall);
         }
     }
@@ -126,21 +126,21 @@ impl Locks {
     pub(crate) fn check_replicas(&mut self, ctx: Context<'_>) {
         self.quiet.needed_replicas = settings::needed_replicas(ctx);
         let replicas = if self.quiet.needed_replicas > 0 {
-            Replicas::Needed
+            ReplicaDependence::Needed
         } else if self.engine.max_ttl.millis() > 0 && ctx.has_replicas() {
-            Replicas::Unneeded
+            ReplicaDependence::Unneeded
         } else {
-            Replicas::Irrelevant
+            ReplicaDependence::Irrelevant
         };
-        if replicas == Replicas::Unneeded && self.quiet.replicas != replicas {
+        if replicas == ReplicaDependence::Unneeded && self.quiet.replica_dependence != replicas {
             ctx.warn(
                 "redis-lock: lock.max-ttl is set and min-replicas-to-write is 0, so this server goes on granting \
                  locks when it is cut off and a replica has taken over",
             );
         }
-        self.quiet.replicas = replicas;
-        self.review_replicas(ctx);
-        self.note_majority(ctx);
+        self.quiet.replica_dependence = replicas;
+        self.update_doubt(ctx);
+        self.record_enough_replicas(ctx);
     }
 }
 
@@ -149,9 +149,9 @@ impl Locks {
 pub(crate) fn end_quiet(ctx: Context<'_>, locks: &mut Locks) {
     locks.quiet.failover.isolation.reset();
     locks.quiet.failover.isolation.assume_no_unseen_servers();
-    locks.review_replicas(ctx);
+    locks.update_doubt(ctx);
     locks.engine.end_quiet();
-    locks.end_quiet_of_votes();
+    locks.end_vote_pause();
     locks.remove_markers(ctx);
 }
 
@@ -161,10 +161,10 @@ pub(crate) fn end_quiet(ctx: Context<'_>, locks: &mut Locks) {
 /// forgotten its earlier tokens, and could otherwise accept a lower one from a coordinator whose clock is behind.
 pub(crate) fn check_may_vote(locks: &mut Locks) -> Result<(), Error> {
     locks.quiet.report.is_node = true;
-    if locks.votes_left_ms() > 0 {
+    if locks.vote_pause_left_ms() > 0 {
         return Err(Error::MayNotVote);
     }
-    locks.end_quiet_of_votes();
+    locks.end_vote_pause();
     Ok(())
 }
 

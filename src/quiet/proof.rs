@@ -4,7 +4,7 @@
 //! The rules are in [`lock::failover`]. This file supplies the server's replication state, and sends proofs over the
 //! cluster bus.
 
-use super::settings::timing;
+use super::settings::failover_timing;
 use crate::clock::clocks;
 use crate::locks::Locks;
 use lock::failover::{
@@ -25,9 +25,11 @@ impl Locks {
             .engine
             .max_ttl
             .longest_lease_ms(now.monotonic.as_millis());
-        self.quiet.report.promoted();
+        self.quiet.report.on_promotion();
         self.begin_quiet(ctx, 0);
-        self.quiet.failover.on_promotion(timing(ctx, longest), now);
+        self.quiet
+            .failover
+            .on_promotion(failover_timing(ctx, longest), now);
         if longest > 0 && ctx.is_in_cluster() {
             self.quiet.listens_to_cluster = true;
             ctx.listen_to_cluster::<Self>();
@@ -37,11 +39,11 @@ impl Locks {
 
     /// Saves this server's state at its demotion, so that it can later prove that its successor has every lock. Must be
     /// called before `Engine::demote`, which resets `engine.quiet`.
-    pub(crate) fn keep_proof(&mut self, ctx: Context<'_>) {
+    pub(crate) fn record_demotion(&mut self, ctx: Context<'_>) {
         SyncRequests::flush(self);
         self.quiet.send_proof_until = None;
         self.quiet.failover.on_demotion(OldPrimary {
-            final_position: position(ctx),
+            final_position: replication_position(ctx),
             highest_token: self.engine.fence.highest(),
             is_in_quiet_time: self.engine.quiet.left_ignoring_doubt(clocks()) > 0,
             has_max_ttl: self.engine.max_ttl.millis() > 0,
@@ -56,12 +58,12 @@ impl Locks {
 
     /// Records the time at which this primary last had enough replicas. A failover proof is accepted only if the old
     /// and the new primary both had enough replicas within a limited time of each other.
-    pub(super) fn note_majority(&mut self, ctx: Context<'_>) {
+    pub(super) fn record_enough_replicas(&mut self, ctx: Context<'_>) {
         if self.engine.max_ttl.millis() == 0 || ctx.is_replica() {
             return;
         }
-        let replicas =
-            number(ctx, c"min_slaves_good_slaves").or_else(|| number(ctx, c"connected_slaves"));
+        let replicas = replication_info_number(ctx, c"min_slaves_good_slaves")
+            .or_else(|| replication_info_number(ctx, c"connected_slaves"));
         if replicas >= Some(self.quiet.needed_replicas.max(1)) {
             self.quiet
                 .failover
@@ -70,9 +72,10 @@ impl Locks {
     }
 
     /// Returns this demoted primary's `Proof`, with which its successor can verify that no lock is missing.
-    pub(crate) fn proof(&mut self, ctx: Context<'_>) -> Result<Proof, ProofRejection> {
+    pub(crate) fn issue_proof(&mut self, ctx: Context<'_>) -> Result<Proof, ProofRejection> {
         let (failover, now) = (&mut self.quiet.failover, clocks());
-        if failover.issue_proof(now) == Err(ProofRejection::NotFollowing) && is_linked(ctx) {
+        if failover.issue_proof(now) == Err(ProofRejection::NotFollowing) && is_synced_replica(ctx)
+        {
             failover.record_followed_primary(replication_id(ctx, c"master_replid"), now);
         }
         failover.issue_proof(now)
@@ -81,7 +84,7 @@ impl Locks {
     /// Records which primary this demoted server replicates from, once the link is up. In a cluster, also sends the new
     /// primary a `Proof` that no lock is missing, and resends it on each call for `SEND_FOR_MS`.
     pub(super) fn send_proof(&mut self, ctx: Context<'_>) {
-        if let Ok(proof) = self.proof(ctx)
+        if let Ok(proof) = self.issue_proof(ctx)
             && ctx.is_in_cluster()
         {
             let now = clocks().monotonic.as_millis();
@@ -111,8 +114,8 @@ impl Locks {
         if self.engine.quiet.left_ms(clocks()) == 0 {
             return Ok(());
         }
-        self.note_majority(ctx);
-        let first_own_byte = number(ctx, c"second_repl_offset").unwrap_or(0);
+        self.record_enough_replicas(ctx);
+        let first_own_byte = replication_info_number(ctx, c"second_repl_offset").unwrap_or(0);
         let new = NewPrimary {
             id: replication_id(ctx, c"master_replid"),
             inherited_position: ReplicationPosition {
@@ -125,7 +128,7 @@ impl Locks {
             .quiet
             .failover
             .verify_proof(proof, new, fence, clocks());
-        self.quiet.report.log_verdict(ctx, verdict);
+        self.quiet.report.log_proof_verdict(ctx, verdict);
         verdict?;
         self.engine.end_quiet();
         self.remove_markers(ctx);
@@ -135,16 +138,16 @@ impl Locks {
 }
 
 /// Whether this is a replica that has finished its initial sync and is connected to its primary.
-pub(super) fn is_linked(ctx: Context<'_>) -> bool {
+pub(super) fn is_synced_replica(ctx: Context<'_>) -> bool {
     ctx.info(c"replication", c"master_link_status")
         .is_some_and(|status| status == "up")
 }
 
 /// This server's replication id and current offset.
-pub(super) fn position(ctx: Context<'_>) -> ReplicationPosition {
+pub(super) fn replication_position(ctx: Context<'_>) -> ReplicationPosition {
     ReplicationPosition {
         id: replication_id(ctx, c"master_replid"),
-        offset: number(ctx, c"master_repl_offset").unwrap_or(u64::MAX),
+        offset: replication_info_number(ctx, c"master_repl_offset").unwrap_or(u64::MAX),
     }
 }
 
@@ -153,6 +156,6 @@ fn replication_id(ctx: Context<'_>, field: &CStr) -> ReplicationId {
     ReplicationId::parse(&text).unwrap_or(ReplicationId::NONE)
 }
 
-pub(super) fn number(ctx: Context<'_>, field: &CStr) -> Option<u64> {
+pub(super) fn replication_info_number(ctx: Context<'_>, field: &CStr) -> Option<u64> {
     ctx.info(c"replication", field)?.parse().ok()
 }

@@ -1,9 +1,9 @@
 //! Detects whether this primary may have been replaced while it was cut off from its replicas, by feeding its
 //! replication state to [`lock::failover::IsolationTracker`].
 
-use super::proof::{number, position};
-use super::settings::timing;
-use super::state::Replicas;
+use super::proof::{replication_info_number, replication_position};
+use super::settings::failover_timing;
+use super::state::ReplicaDependence;
 use crate::clock::clocks;
 use crate::locks::Locks;
 use lock::failover::{ReplicationId, ReplicationPosition, ReplicationState};
@@ -13,16 +13,16 @@ use std::ffi::CString;
 impl Locks {
     /// Checks whether a failover may have replaced this primary, and pauses grants if so. Returns whether the caller
     /// should request acknowledgements from the replicas.
-    pub(super) fn review_replicas(&mut self, ctx: Context<'_>) -> bool {
+    pub(super) fn update_doubt(&mut self, ctx: Context<'_>) -> bool {
         SyncRequests::flush(self);
-        let seen = self.replication(ctx);
+        let seen = self.replication_state(ctx);
         let (isolation, now) = (&mut self.quiet.failover.isolation, clocks());
         let doubt = if let Some(seen) = &seen {
             let longest = self
                 .engine
                 .max_ttl
                 .longest_lease_ms(now.monotonic.as_millis());
-            isolation.update_doubt(seen, || timing(ctx, longest), now)
+            isolation.update_doubt(seen, || failover_timing(ctx, longest), now)
         } else {
             // Do not reset `isolation` on a server that has become a replica. `FailoverState::on_demotion` still needs
             // that state to tell whether this server may be missing locks, and resets it afterwards.
@@ -39,7 +39,7 @@ impl Locks {
 
     /// Records a replica's `PSYNC id offset`, where `offset` is the first byte that it lacks. For `SYNC` both are
     /// empty, so the replica's history is unknown, and it may have followed another primary.
-    pub(crate) fn note_sync_request(&mut self, id: &[u8], offset: &[u8]) {
+    pub(crate) fn record_sync_request(&mut self, id: &[u8], offset: &[u8]) {
         let from = || {
             Some(ReplicationPosition {
                 id: ReplicationId::parse(str::from_utf8(id).ok()?)?,
@@ -51,16 +51,16 @@ impl Locks {
     }
 
     /// Reads the replication state. Returns `None` on a replica, or if `lock.max-ttl` or `min-replicas-to-write` is 0.
-    fn replication(&self, ctx: Context<'_>) -> Option<ReplicationState> {
-        let is_protected =
-            self.quiet.replicas == Replicas::Needed && self.engine.max_ttl.millis() > 0;
+    fn replication_state(&self, ctx: Context<'_>) -> Option<ReplicationState> {
+        let is_protected = self.quiet.replica_dependence == ReplicaDependence::Needed
+            && self.engine.max_ttl.millis() > 0;
         if !is_protected || ctx.is_replica() {
             return None;
         }
         let needed = self.quiet.needed_replicas;
         Some(ReplicationState {
-            has_needed_replicas: number(ctx, c"min_slaves_good_slaves")? >= needed,
-            position: position(ctx),
+            has_needed_replicas: replication_info_number(ctx, c"min_slaves_good_slaves")? >= needed,
+            position: replication_position(ctx),
             acknowledged_offsets: acknowledged_offsets(ctx),
             needed_replicas: usize::try_from(needed).ok()?,
             is_in_cluster: ctx.is_in_cluster(),

@@ -9,7 +9,7 @@ use std::mem::{self, discriminant};
 
 /// Why the server has paused granting locks. The discriminant is reported as `lock_quiet_reason` in `INFO`.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Reason {
+pub(crate) enum QuietReason {
     #[default]
     NotQuiet = 0,
     Started = 1,
@@ -20,20 +20,20 @@ pub(crate) enum Reason {
 }
 
 #[derive(Default)]
-pub(crate) struct Report {
+pub(crate) struct QuietReport {
     was_promoted: bool,
     /// Why the old primary's failover proof failed its latest verification, if it did. Cleared on promotion.
-    rejection: Option<ProofRejection>,
+    proof_rejection: Option<ProofRejection>,
     /// The reason that was last logged. Reset on promotion.
-    logged: Reason,
+    logged_reason: QuietReason,
     /// Whether this server is known to be a quorum node, because it has received a request such as `LOCK.NODE VOTE` or
     /// `LOCK.NODE STATUS`. A pause in voting is logged, and shown by `LOCK.DOCTOR`, only if this is set.
     pub(super) is_node: bool,
-    has_logged_no_votes: bool,
+    has_logged_vote_pause: bool,
 }
 
-impl Report {
-    pub(super) fn promoted(&mut self) {
+impl QuietReport {
+    pub(super) fn on_promotion(&mut self) {
         *self = Self {
             was_promoted: true,
             is_node: self.is_node,
@@ -43,8 +43,12 @@ impl Report {
 
     /// Logs whether the old primary's failover proof was accepted. In a cluster, a proof is resent many times a second,
     /// so consecutive rejections of the same kind are logged only once.
-    pub(super) fn log_verdict(&mut self, ctx: Context<'_>, verdict: Result<(), ProofRejection>) {
-        let before = mem::replace(&mut self.rejection, verdict.err());
+    pub(super) fn log_proof_verdict(
+        &mut self,
+        ctx: Context<'_>,
+        verdict: Result<(), ProofRejection>,
+    ) {
+        let before = mem::replace(&mut self.proof_rejection, verdict.err());
         match verdict {
             Ok(()) => {
                 ctx.log("redis-lock: accepted the old primary's proof that no lock is missing");
@@ -57,18 +61,18 @@ impl Report {
     }
 
     /// Builds the text that explains why grants are paused, and how the pause can end.
-    fn explain(&self, reason: Reason, quiet: QuietTime) -> String {
-        if reason == Reason::MayBeReplaced {
+    fn explain(&self, reason: QuietReason, quiet: QuietTime) -> String {
+        if reason == QuietReason::MayBeReplaced {
             return "it was without its replicas, and those that are back may have followed another primary meanwhile. \
                     If you know that no other server was a primary, LOCK.QUIET END ends the wait."
                 .to_owned();
         }
-        if reason == Reason::LacksReplicas && !quiet.is_suspended() {
+        if reason == QuietReason::LacksReplicas && !quiet.is_suspended() {
             return "too few replicas respond for min-replicas-to-write. The wait ends when they are back, unless they \
                     may have followed another primary."
                 .to_owned();
         }
-        let cause = if reason == Reason::Stalled {
+        let cause = if reason == QuietReason::Stalled {
             "it stalled and may have been replaced. The wait ends by itself."
         } else if self.was_promoted {
             "it was promoted and may not know all locks that are held. After a planned failover, LOCK.QUIET END PROOF \
@@ -78,38 +82,41 @@ impl Report {
              ends the wait."
         };
         let mut sentences = vec![cause.to_owned()];
-        if reason == Reason::LacksReplicas {
+        if reason == QuietReason::LacksReplicas {
             sentences.push("The countdown starts once min-replicas-to-write is met.".to_owned());
         }
-        if let Some(why) = self.rejection.filter(|_| reason != Reason::Stalled) {
+        if let Some(why) = self
+            .proof_rejection
+            .filter(|_| reason != QuietReason::Stalled)
+        {
             sentences.push(format!("The last proof was refused: {why}."));
         }
         sentences.join(" ")
     }
 
-    pub(crate) fn reason(&self, quiet: QuietTime) -> Reason {
+    pub(crate) fn reason(&self, quiet: QuietTime) -> QuietReason {
         let now = clocks();
         if quiet.left_ms(now) == 0 {
-            Reason::NotQuiet
+            QuietReason::NotQuiet
         } else if quiet.is_suspended() {
-            Reason::LacksReplicas
+            QuietReason::LacksReplicas
         } else if matches!(quiet.doubt, Some(Doubt::Replaced { .. })) {
-            Reason::MayBeReplaced
+            QuietReason::MayBeReplaced
         } else if quiet.is_recovering_from_stall(now) {
-            Reason::Stalled
+            QuietReason::Stalled
         } else if quiet.doubt.is_some() {
-            Reason::LacksReplicas
+            QuietReason::LacksReplicas
         } else if self.was_promoted {
-            Reason::Promoted
+            QuietReason::Promoted
         } else {
-            Reason::Started
+            QuietReason::Started
         }
     }
 
     /// The `LOCK.DOCTOR` line that explains why grants are paused. `None` if they are not paused.
     pub(super) fn advice(&self, quiet: QuietTime) -> Option<String> {
         let reason = self.reason(quiet);
-        (reason != Reason::NotQuiet).then(|| {
+        (reason != QuietReason::NotQuiet).then(|| {
             let (time, why) = (time_left(quiet, " more"), self.explain(reason, quiet));
             format!("This server grants no locks now: it is quiet{time}, since {why}")
         })
@@ -117,19 +124,19 @@ impl Report {
 
     /// The `LOCK.DOCTOR` line for a quorum node whose voting is paused. `None` for any other server.
     pub(super) fn advice_on_votes(&self, votes: QuietTime) -> Option<String> {
-        Some(format!("This node {}", self.no_votes(votes)?))
+        Some(format!("This node {}", self.vote_pause_text(votes)?))
     }
 
     /// Logs when this node stops or resumes voting.
-    pub(super) fn log_votes(&mut self, ctx: Context<'_>, votes: QuietTime) {
-        let no_votes = self.no_votes(votes);
-        if mem::replace(&mut self.has_logged_no_votes, no_votes.is_some()) != no_votes.is_some() {
+    pub(super) fn log_vote_pause(&mut self, ctx: Context<'_>, votes: QuietTime) {
+        let no_votes = self.vote_pause_text(votes);
+        if mem::replace(&mut self.has_logged_vote_pause, no_votes.is_some()) != no_votes.is_some() {
             let text = no_votes.as_deref().unwrap_or("votes again");
             ctx.log(&format!("redis-lock: this node {text}"));
         }
     }
 
-    fn no_votes(&self, votes: QuietTime) -> Option<String> {
+    fn vote_pause_text(&self, votes: QuietTime) -> Option<String> {
         let left = votes.left_ms(clocks());
         (self.is_node && left > 0).then(|| {
             format!(
@@ -142,10 +149,10 @@ impl Report {
     /// Logs when this primary pauses or resumes granting locks, or when the reason for the pause changes.
     pub(super) fn log(&mut self, ctx: Context<'_>, quiet: QuietTime) {
         let reason = self.reason(quiet);
-        if mem::replace(&mut self.logged, reason) == reason {
+        if mem::replace(&mut self.logged_reason, reason) == reason {
             return;
         }
-        if reason != Reason::NotQuiet {
+        if reason != QuietReason::NotQuiet {
             let (time, why) = (time_left(quiet, ""), self.explain(reason, quiet));
             ctx.log(&format!("redis-lock: grants no locks{time}, since {why}"));
         } else if !ctx.is_replica() {

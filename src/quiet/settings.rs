@@ -14,7 +14,7 @@ const DEFAULT_NODE_TIMEOUT_MS: u64 = 15_000;
 const MAX_LAG: &str = "min-replicas-max-lag";
 const NODE_TIMEOUT: &str = "cluster-node-timeout";
 const REPLICAS_TO_WRITE: &str = "min-replicas-to-write";
-/// The settings that [`number`] can read.
+/// The settings that [`numeric_setting`] can read.
 const NUMBERS: [&str; 3] = [MAX_LAG, NODE_TIMEOUT, REPLICAS_TO_WRITE];
 
 /// Computes how long to pause grants after a restart or failover, for leases of up to `longest_ms`.
@@ -22,11 +22,11 @@ const NUMBERS: [&str; 3] = [MAX_LAG, NODE_TIMEOUT, REPLICAS_TO_WRITE];
 /// The pause is `longest_ms` plus the time for which the old primary may keep granting. With `min-replicas-to-write`,
 /// that time is `min-replicas-max-lag` plus two seconds, since the server counts lag in whole seconds and checks it
 /// once a second. In a cluster, `cluster-node-timeout` is used instead if it is longer.
-pub(super) fn timing(ctx: Context<'_>, longest_ms: u64) -> FailoverTiming {
-    let lag = number(ctx, MAX_LAG, DEFAULT_LAG_S).saturating_add(2);
+pub(super) fn failover_timing(ctx: Context<'_>, longest_ms: u64) -> FailoverTiming {
+    let lag = numeric_setting(ctx, MAX_LAG, DEFAULT_LAG_S).saturating_add(2);
     let lag_ms = lag.saturating_mul(1_000);
     let others_grant_ms = if ctx.is_in_cluster() {
-        lag_ms.max(number(ctx, NODE_TIMEOUT, DEFAULT_NODE_TIMEOUT_MS))
+        lag_ms.max(numeric_setting(ctx, NODE_TIMEOUT, DEFAULT_NODE_TIMEOUT_MS))
     } else {
         lag_ms
     };
@@ -39,13 +39,13 @@ pub(super) fn timing(ctx: Context<'_>, longest_ms: u64) -> FailoverTiming {
 
 /// The value of `min-replicas-to-write`, or 0 if `min-replicas-max-lag 0` has disabled that check.
 pub(super) fn needed_replicas(ctx: Context<'_>) -> u64 {
-    good_replicas(ctx).map_or(0, |_| number(ctx, REPLICAS_TO_WRITE, 1))
+    good_replicas(ctx).map_or(0, |_| numeric_setting(ctx, REPLICAS_TO_WRITE, 1))
 }
 
 /// Reads a numeric server setting. If `CONFIG` is unavailable, returns the larger of `assumed` and the value in the
 /// startup configuration. The startup value alone is not reliable, since it may have been changed through a renamed
 /// `CONFIG`.
-fn number(ctx: Context<'_>, name: &str, assumed: u64) -> u64 {
+fn numeric_setting(ctx: Context<'_>, name: &str, assumed: u64) -> u64 {
     // Holds only numbers, because nothing frees a static when the module is unloaded.
     static WRITTEN: OnceLock<[(&str, Option<u64>); NUMBERS.len()]> = OnceLock::new();
     ctx.setting(name).parse().unwrap_or_else(|_| {
@@ -67,12 +67,12 @@ fn good_replicas(ctx: Context<'_>) -> Option<u64> {
 
 /// Whether `min-replicas-to-write` is met, or is not in effect.
 pub(super) fn has_needed_replicas(ctx: Context<'_>) -> bool {
-    good_replicas(ctx).is_none_or(|good| good >= number(ctx, REPLICAS_TO_WRITE, 1))
+    good_replicas(ctx).is_none_or(|good| good >= numeric_setting(ctx, REPLICAS_TO_WRITE, 1))
 }
 
 /// Whether the settings show that every write is synced to the AOF before its reply, and a restart loads that AOF. With
 /// `preload-file`, a restart loads a backup instead.
-pub(super) fn forgets_nothing(ctx: Context<'_>) -> bool {
+pub(super) fn syncs_every_write(ctx: Context<'_>) -> bool {
     has_setting(ctx, "appendonly", "yes")
         && has_setting(ctx, "appendfsync", "always")
         && has_setting(ctx, "no-appendfsync-on-rewrite", "no")

@@ -1,7 +1,7 @@
 //! The module's state for quiet times, the pauses in granting and voting after a restart or failover.
 
-use super::report::Report;
-use crate::marker::Marker;
+use super::report::QuietReport;
+use crate::marker::MarkerFile;
 use crate::token_ceiling::TokenCeiling;
 use lock::failover::FailoverState;
 use lock::quiet::QuietTime;
@@ -13,40 +13,40 @@ use module_api::SyncRequests;
 #[derive(Default)]
 pub(crate) struct QuietTimes {
     /// The pause in quorum voting after a restart or promotion.
-    pub(super) votes: QuietTime,
+    pub(super) vote_pause: QuietTime,
     /// What the AOF is known to contain. `Some` only during startup, and only if the settings make the AOF durable.
-    pub(super) safe_file: Option<SafeFile>,
+    pub(super) startup_aof: Option<AofContents>,
     /// Whether startup is complete. Set on the first cron tick, which comes after the data is loaded.
     pub(super) is_startup_done: bool,
     /// Whether the settings show that every write is synced to the AOF before its reply, and that a restart loads it.
     pub(super) is_durable: bool,
     /// The marker file that warns the server, at its next start, that the AOF may lack non-quorum locks.
-    pub(super) locks_marker: Marker,
+    pub(super) locks_marker: MarkerFile,
     /// The marker file that warns the server, at its next start, that the AOF may lack quorum votes.
-    pub(super) votes_marker: Marker,
+    pub(super) votes_marker: MarkerFile,
     pub(super) token_ceiling: TokenCeiling,
     pub(super) failover: FailoverState,
     pub(super) sync_requests: SyncRequests,
     pub(super) send_proof_until: Option<MonotonicMillis>,
     /// Whether a cluster message receiver is registered, after which the module cannot be unloaded.
     pub(crate) listens_to_cluster: bool,
-    pub(crate) report: Report,
+    pub(crate) report: QuietReport,
     /// The value of `min-replicas-to-write`, or 0 if it is not in effect.
     pub(super) needed_replicas: u64,
-    pub(crate) replicas: Replicas,
+    pub(crate) replica_dependence: ReplicaDependence,
 }
 
 /// What the AOF is known to contain at startup. Loading an AOF with all locks ends the pause in granting. Loading one
 /// with all quorum votes ends the pause in voting.
 #[derive(Clone, Copy)]
-pub(super) struct SafeFile {
+pub(super) struct AofContents {
     pub(super) has_all_locks: bool,
     pub(super) has_all_votes: bool,
 }
 
 /// Whether this server depends on its replicas to accept writes.
 #[derive(Clone, Copy, Default, PartialEq)]
-pub(crate) enum Replicas {
+pub(crate) enum ReplicaDependence {
     /// No replicas are required, and either none is connected or `lock.max-ttl` is unset.
     #[default]
     Irrelevant,

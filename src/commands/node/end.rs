@@ -1,6 +1,6 @@
 //! `LOCK.NODE END key owner [TOKEN token]`
 
-use super::part::Part;
+use super::part::NodeLock;
 use crate::error::Error;
 use crate::locks::Locks;
 use crate::reply;
@@ -24,7 +24,7 @@ pub(crate) fn run(
     let owner = owner(required(&mut args)?.bytes())?;
     let options = Options::parse(&mut args, &[Word::Token])?;
 
-    let mut part = Part::open(ctx, module, key);
+    let mut part = NodeLock::open(ctx, module, key);
     let of_share = part.request_of_share(owner);
     let holder = Holder {
         owner,
@@ -43,5 +43,5 @@ pub(crate) fn run(
         PartEnded::NoLock => HoldUpdate::NoLock,
     };
     part.module.engine.stats.stale_releases += 1;
-    Ok(reply::done(missed))
+    Ok(reply::hold_update(missed))
 }

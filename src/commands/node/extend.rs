@@ -1,6 +1,6 @@
 //! `LOCK.NODE EXTEND key owner ttl [TOKEN token]`
 
-use super::part::Part;
+use super::part::NodeLock;
 use crate::error::Error;
 use crate::locks::Locks;
 use crate::quiet::check_quorum_ttl;
@@ -20,17 +20,20 @@ use quorum::node::{Extended, Holder};
 /// - `[-1, time]` if the lock is free or has only other readers. `time` is this server's monotonic clock in
 ///   milliseconds.
 pub(crate) fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
-    run_with(ctx, args, module, |at, _, _| no_lock(at.0))
+    run_with_missing_reply(ctx, args, module, |at, _, _| no_lock_reply(at.0))
 }
 
 /// Builds the reply `[-1, time]`, which tells the coordinator that the owner's lock was missing on this node at `time`.
-pub(crate) fn no_lock(time: u64) -> Reply {
-    Reply::Array(vec![reply::done(HoldUpdate::NoLock), Reply::unsigned(time)])
+pub(crate) fn no_lock_reply(time: u64) -> Reply {
+    Reply::Array(vec![
+        reply::hold_update(HoldUpdate::NoLock),
+        Reply::unsigned(time),
+    ])
 }
 
 /// Like [`run`], but calls `missing` to build the reply if the lock is free or has only other readers. The last
 /// argument of `missing` is true if there are such readers.
-pub(crate) fn run_with(
+pub(crate) fn run_with_missing_reply(
     ctx: Context<'_>,
     mut args: Args<'_>,
     module: &mut Locks,
@@ -42,7 +45,7 @@ pub(crate) fn run_with(
     let options = Options::parse(&mut args, &[Word::Token])?;
     check_quorum_ttl(module, ttl)?;
 
-    let mut part = Part::open(ctx, module, key);
+    let mut part = NodeLock::open(ctx, module, key);
     let of_share = part.request_of_share(owner);
     let holder = Holder {
         owner,
@@ -62,7 +65,7 @@ pub(crate) fn run_with(
                 Reply::Word(if is_shared { "shared" } else { "exclusive" }),
             ]));
         }
-        Extended::NotYours => reply::done(HoldUpdate::NotYours),
+        Extended::NotYours => reply::hold_update(HoldUpdate::NotYours),
         Extended::NoLock(at) => missing(at, part.now, is_shared),
     };
     part.module.engine.stats.stale_renewals += 1;

@@ -18,8 +18,8 @@ use crate::locks::Locks;
 use arguments::{Printable, required};
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, KeyUse, Reply, Spec};
 
-pub(super) use part::note_released;
-pub(super) use waiters::{queue_lines, waiting_for};
+pub(super) use part::free_released_quorum_lock;
+pub(super) use waiters::{queue_lines, waiter_count};
 
 /// Quorum locks live in database 0, since coordinators never send `SELECT`.
 pub(crate) const DB: i32 = 0;

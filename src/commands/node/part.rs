@@ -3,7 +3,7 @@
 use super::DB;
 use crate::clock::{clocks, wall_clock};
 use crate::error::Error;
-use crate::keys::Keys;
+use crate::keys::ServerKeyspace;
 use crate::locks::Locks;
 use crate::quiet::{check_may_vote, check_quorum_ttl};
 use crate::reply;
@@ -20,19 +20,19 @@ use module_api::{Arg, Context, Reply};
 use quorum::node::{Ballot, Found, Node, Place, Voted, Waiter};
 
 /// Access to this node's copy of a quorum lock, for the duration of one command.
-pub(super) struct Part<'c, 'm> {
+pub(super) struct NodeLock<'c, 'm> {
     ctx: Context<'c>,
     lock: Lock<'c>,
-    pub(super) keys: Keys<'c>,
+    pub(super) keys: ServerKeyspace<'c>,
     pub(super) module: &'m mut Locks,
     pub(super) now: Now,
 }
 
-impl<'c, 'm> Part<'c, 'm> {
+impl<'c, 'm> NodeLock<'c, 'm> {
     /// Opens the lock at `key`. If it has become free, it is first offered to the clients that wait for it on this
     /// server.
     pub(super) fn open(ctx: Context<'c>, module: &'m mut Locks, key: Arg<'c>) -> Self {
-        let (mut keys, lock) = Keys::with_named(ctx, key);
+        let (mut keys, lock) = ServerKeyspace::with_key_argument(ctx, key);
         let now = clocks();
         module.engine.run_pending_hand_overs(&mut keys, lock, now);
         Self {
@@ -46,7 +46,7 @@ impl<'c, 'm> Part<'c, 'm> {
 
     /// The request id stored for `owner` in a shared lock, if any.
     pub(super) fn request_of_share(&mut self, owner: Owner<'_>) -> Option<RequestIdBuf> {
-        self.keys.request_of_share(self.lock, owner)
+        self.keys.request_id_of_share(self.lock, owner)
     }
 
     /// Reads the lock's state, and calls `decide` with it. Then notifies the coordinators whose waiting requests may
@@ -78,7 +78,7 @@ impl<'c, 'm> Part<'c, 'm> {
     }
 
     /// Removes `owner`'s hold, and emits the release event.
-    pub(super) fn end(
+    pub(super) fn remove_hold(
         &mut self,
         owner: Owner<'_>,
         token: Option<Token>,
@@ -90,12 +90,12 @@ impl<'c, 'm> Part<'c, 'm> {
         engine.apply_release(keys, self.lock, owner, token, remainder, self.now);
     }
 
-    /// Releases the lock at a client's request: records how long it was held, and then calls `end`. Undoing a vote
-    /// calls `end` directly, so that it is left out of the hold time statistics.
+    /// Releases the lock at a client's request: records how long it was held, and then calls `remove_hold`. Undoing a
+    /// vote calls `remove_hold` directly, so that it is left out of the hold time statistics.
     pub(super) fn release(&mut self, owner: Owner<'_>, token: Token, remainder: StateAfterRelease) {
         let monitor = &mut self.module.engine.monitor;
         monitor.record_release(self.lock, owner, token, self.now);
-        self.end(owner, Some(token), remainder);
+        self.remove_hold(owner, Some(token), remainder);
     }
 
     /// Sets the deadline of `owner`'s lease, and emits the renewal event. If `deadline` is `None`, the lease is left
@@ -110,7 +110,11 @@ impl<'c, 'm> Part<'c, 'm> {
     }
 
     /// Applies this node's `decision` on a vote to the lock's key. The reply is the token, or nil if the node refused.
-    pub(super) fn vote(&mut self, ballot: &Ballot<'_>, decision: Voted) -> Result<Reply, Error> {
+    pub(super) fn apply_vote(
+        &mut self,
+        ballot: &Ballot<'_>,
+        decision: Voted,
+    ) -> Result<Reply, Error> {
         let owner = ballot.owner;
         let request = ballot.as_acquire().request_id;
         let token = match decision {
@@ -140,7 +144,7 @@ impl<'c, 'm> Part<'c, 'm> {
 }
 
 /// Converts a `PLACE` argument, which gives a request's position in a quorum lock's queue, into a `Waiter`.
-pub(super) fn waiter(place: arguments::Place<'_>) -> Waiter {
+pub(super) fn waiter_of_place(place: arguments::Place<'_>) -> Waiter {
     let since = place.since;
     let channel = place.id.into();
     Waiter {
@@ -154,10 +158,10 @@ pub(super) fn waiter(place: arguments::Place<'_>) -> Waiter {
 ///
 /// Call it only after a successful release. A key that is merely missing may have expired early because the clock
 /// jumped, and then the node must still honour its vote for the holder.
-pub(in crate::commands) fn note_released(
+pub(in crate::commands) fn free_released_quorum_lock(
     ctx: Context<'_>,
     module: &mut Locks,
-    keys: &mut Keys<'_>,
+    keys: &mut ServerKeyspace<'_>,
     lock: Lock<'_>,
     owner: Owner<'_>,
     now: Now,
@@ -173,7 +177,7 @@ pub(in crate::commands) fn note_released(
 
 /// Checks that this node may vote, that `ttl` is within `lock.quorum-max-ttl`, and that the token is not implausibly
 /// far ahead of this node's clock. Tokens are based on timestamps.
-pub(super) fn check_grant(
+pub(super) fn check_may_grant(
     module: &mut Locks,
     (token, name): (Token, &'static str),
     ttl: Ttl,

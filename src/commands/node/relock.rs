@@ -1,6 +1,6 @@
 //! `LOCK.NODE RELOCK key owner ttl token attempt at within [SHARED]`
 
-use super::part::{Part, check_grant};
+use super::part::{NodeLock, check_may_grant};
 use crate::error::Error;
 use crate::locks::Locks;
 use arguments::{Options, Word, millis, owner, required, token, ttl, unsigned};
@@ -33,16 +33,16 @@ pub(crate) fn run_with_window(
     let at = millis(required(&mut args)?.bytes(), "at")?;
     let within = millis(required(&mut args)?.bytes(), "within")?;
     let options = Options::parse(&mut args, &[Word::Shared])?;
-    check_grant(module, (token, "token"), ttl)?;
+    check_may_grant(module, (token, "token"), ttl)?;
     if ctx.is_out_of_memory() {
         return Err(Error::OutOfMemory);
     }
     let ballot = Ballot::new(owner, ttl, attempt, options.shared.is_some());
 
-    let mut part = Part::open(ctx, module, key);
+    let mut part = NodeLock::open(ctx, module, key);
     let window = window(at, within, part.now);
     let decision = part.decide(ballot.as_acquire().requester(), |node, found, fence| {
         node.relock(found, &ballot, token, window, fence)
     })?;
-    part.vote(&ballot, decision)
+    part.apply_vote(&ballot, decision)
 }

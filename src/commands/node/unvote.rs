@@ -1,6 +1,6 @@
 //! `LOCK.NODE UNVOTE key owner attempt [PLACE place]`
 
-use super::part::{Part, waiter};
+use super::part::{NodeLock, waiter_of_place};
 use crate::error::Error;
 use crate::locks::Locks;
 use crate::reply;
@@ -20,22 +20,22 @@ pub(crate) fn run(
     let owner = owner(required(&mut args)?.bytes())?;
     let attempt = Attempt(unsigned(required(&mut args)?.bytes(), "attempt")?);
     let options = Options::parse(&mut args, &[Word::Place])?;
-    let waiter = options.place.map(waiter);
+    let waiter = options.place.map(waiter_of_place);
 
     let id = attempt.id();
     let requester = Requester {
         request_id: id.as_request(),
         ..Requester::of(owner)
     };
-    let mut part = Part::open(ctx, module, key);
+    let mut part = NodeLock::open(ctx, module, key);
     let decision = part.decide(requester, |node, found, _| {
         node.unvote(found, owner, attempt, waiter.as_ref())
     })?;
     Ok(match decision {
         Some((token, remainder)) => {
-            part.end(owner, token, remainder);
-            reply::done(HoldUpdate::Applied)
+            part.remove_hold(owner, token, remainder);
+            reply::hold_update(HoldUpdate::Applied)
         }
-        None => reply::done(HoldUpdate::NotYours),
+        None => reply::hold_update(HoldUpdate::NotYours),
     })
 }

@@ -1,6 +1,6 @@
 //! `LOCK.NODE VOTE key owner ttl token attempt [SHARED] [PLACE place]`
 
-use super::part::{Part, check_grant, waiter};
+use super::part::{NodeLock, check_may_grant, waiter_of_place};
 use crate::error::Error;
 use crate::locks::Locks;
 use arguments::{Options, Word, owner, required, token, ttl, unsigned};
@@ -20,16 +20,16 @@ pub(crate) fn run(
     let token = token(required(&mut args)?.bytes(), "token")?;
     let attempt = Attempt(unsigned(required(&mut args)?.bytes(), "attempt")?);
     let options = Options::parse(&mut args, &[Word::Shared, Word::Place])?;
-    let waiter = options.place.map(waiter);
-    check_grant(module, (token, "token"), ttl)?;
+    let waiter = options.place.map(waiter_of_place);
+    check_may_grant(module, (token, "token"), ttl)?;
     if ctx.is_out_of_memory() {
         return Err(Error::OutOfMemory);
     }
     let ballot = Ballot::new(owner, ttl, attempt, options.shared.is_some());
 
-    let mut part = Part::open(ctx, module, key);
+    let mut part = NodeLock::open(ctx, module, key);
     let decision = part.decide(ballot.as_acquire().requester(), |node, found, fence| {
         node.vote(found, &ballot, token, waiter.as_ref(), fence)
     })?;
-    part.vote(&ballot, decision)
+    part.apply_vote(&ballot, decision)
 }
