@@ -1,5 +1,6 @@
 //! Renewal and expiry.
 
+mod quiet;
 #[cfg(target_os = "linux")]
 mod timer;
 mod watchdog;
