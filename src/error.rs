@@ -23,7 +23,7 @@ pub(crate) enum Error {
     Unanswered(Printable),
     /// An error that Valkey deferred for a command under `LOCK.GUARD`. The text includes the error code.
     #[error("{0}")]
-    DeferredServerError(String),
+    DeferredByServer(String),
     /// Memory is full. The text matches the server's own error.
     #[error("OOM command not allowed when used memory > 'maxmemory'.")]
     OutOfMemory,

@@ -103,7 +103,7 @@ impl Module for Locks {
         deprecated::settings::on_event(ctx, self, &event);
         match event {
             Event::DatabasesSwapped | Event::SlotsMoved => {
-                self.engine.waits.schedule_recheck_of_all()
+                self.engine.waits.schedule_recheck_of_all();
             }
             Event::Flushed(db) => {
                 if db.is_none_or(|db| db == node::DB) {

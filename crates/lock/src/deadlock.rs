@@ -54,7 +54,7 @@ struct PendingWait {
     ticket: Option<Ticket>,
     mode: Mode,
     /// The index in `CycleSearch::edges` of the edge that led to this owner.
-    previous_edge: Option<usize>,
+    previous: Option<usize>,
 }
 
 /// An edge of the wait-for graph: `owner` waits for `lock`, and `holder` holds that lock or is ahead in its queue.
@@ -63,7 +63,7 @@ struct Edge {
     lock: LockName,
     holder: OwnerBuf,
     is_queued_behind: bool,
-    previous_edge: Option<usize>,
+    previous: Option<usize>,
 }
 
 /// Describes the cycle that a request for `locks` would close. Returns `None` if the search finds no cycle within
@@ -95,7 +95,7 @@ pub(super) fn find_cycle<C: Client>(
             lock: lock.clone(),
             ticket: None,
             mode: new_waiter.mode,
-            previous_edge: None,
+            previous: None,
         }));
     search.run(keys)
 }
@@ -288,7 +288,7 @@ impl<C: Client> CycleSearch<'_, C> {
             lock: wait.lock.clone(),
             holder: holder.clone(),
             is_queued_behind: is_behind,
-            previous_edge: wait.previous_edge,
+            previous: wait.previous,
         });
         if is_requester || !self.visited_owners.insert(holder.clone()) {
             return is_requester;
@@ -305,7 +305,7 @@ impl<C: Client> CycleSearch<'_, C> {
                     lock: lock.clone(),
                     ticket: Some(place),
                     mode: waiter.mode,
-                    previous_edge: Some(number),
+                    previous: Some(number),
                 });
             }
         }
@@ -328,7 +328,7 @@ impl<C: Client> CycleSearch<'_, C> {
                 },
                 printable(step.holder.as_owner().bytes())
             ));
-            next = step.previous_edge;
+            next = step.previous;
         }
         cycle.reverse();
         if let Some(more) = cycle.len().checked_sub(MAX_STEPS_SHOWN).filter(|&n| n > 0) {

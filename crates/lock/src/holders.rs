@@ -85,7 +85,7 @@ impl HolderIndex {
     ) {
         match holder {
             CachedHolder::Exclusive(owner, _) => {
-                *self.exclusive_counts.entry(owner.clone()).or_default() += 1
+                *self.exclusive_counts.entry(owner.clone()).or_default() += 1;
             }
             _ => self.set_has_writer(name, holder, has_exclusive_waiter),
         }

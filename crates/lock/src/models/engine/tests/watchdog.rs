@@ -105,7 +105,7 @@ fn watchdog_renews_while_closed_connections_are_cleaned_up() {
     assert_eq!(watch(&mut server, 0, 100, 30), Ok(HoldUpdate::Applied));
     for id in 1..10 {
         (0..100).for_each(|lock| {
-            assert_eq!(watch(&mut server, id, lock, 1_000), Ok(HoldUpdate::Applied))
+            assert_eq!(watch(&mut server, id, lock, 1_000), Ok(HoldUpdate::Applied));
         });
         server
             .engine
