@@ -329,7 +329,7 @@ impl Server {
             },
             wants_watchdog: self.watches,
             reentry_token: token,
-            is_out_of_memory: false,
+            is_out_of_memory: self.keys.is_out_of_memory,
         };
         let locks: Vec<[u8; 1]> = params.locks.iter().map(|lock| [*lock]).collect();
         let locks: Vec<Lock<'_>> = locks.iter().map(|key| Lock { db: 0, key }).collect();

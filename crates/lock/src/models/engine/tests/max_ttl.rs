@@ -139,6 +139,79 @@ fn lease_of_an_unclaimed_or_undelivered_grant_is_capped_at_max_ttl() {
 }
 
 #[test]
+fn lease_of_an_unclaimed_share_is_capped_at_max_ttl_however_the_lock_became_available() {
+    let queued = Params {
+        request: Some(1),
+        ttl: 5,
+        mode: semaphore(2, 1),
+        ..params("b", WaitKind::Keep(50, None))
+    };
+    let holder = |owner, ttl| Params {
+        ttl,
+        mode: queued.mode,
+        ..params(owner, WaitKind::No)
+    };
+    // At 11 ms the lock is free, or still has a holder.
+    for other_ttl in [10, 100] {
+        let mut server = Server::default();
+        server.hold(&holder("a", 10), at(0));
+        server.hold(&holder("c", other_ttl), at(0));
+        lower_max_ttl(&mut server);
+        assert_eq!(server.ask(1, &queued, at(0)), Reply::Queued);
+        server.run(at(11));
+        assert_eq!(server.lease_end(), Some(20), "{other_ttl}");
+    }
+}
+
+#[test]
+fn unclaimed_reentry_extends_a_handed_over_lease_to_at_most_max_ttl() {
+    let reentry = Params {
+        request: Some(1),
+        ttl: 5,
+        mode: REENTRANT,
+        ..params("b", WaitKind::Keep(50, None))
+    };
+    for locks in [vec![0], vec![0, 1]] {
+        let first = Params {
+            locks,
+            ttl: 5,
+            ..params("b", WaitKind::Block(None))
+        };
+        let mut server = Server::default();
+        server.hold(&params("a", WaitKind::No), at(0));
+        lower_max_ttl(&mut server);
+        assert_eq!(server.ask(1, &first, at(0)), Reply::Waits);
+        assert_eq!(server.ask(2, &reentry, at(0)), Reply::Queued);
+        assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+        assert_eq!(server.lease_end(), Some(10), "{first:?}");
+    }
+}
+
+/// A lease that `lock.max-ttl` cut short can expire before the client retries.
+#[test]
+fn queued_request_gets_its_position_back_if_its_capped_lease_expired() {
+    let queued = Params {
+        request: Some(1),
+        ttl: 5,
+        ..params("b", WaitKind::Keep(50, None))
+    };
+    let blocked = |owner| with_ttl(9, &params(owner, WaitKind::Block(None)));
+    let mut server = Server::default();
+    server.hold(&params("a", WaitKind::No), at(0));
+    lower_max_ttl(&mut server);
+    assert_eq!(server.ask(1, &queued, at(0)), Reply::Queued);
+    assert_eq!(server.ask(2, &blocked("c"), at(0)), Reply::Waits);
+    assert_eq!(server.ask(3, &blocked("d"), at(0)), Reply::Waits);
+    assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+    server.keys.expire(at(11).wall.as_millis());
+    server.run(at(11));
+    assert_eq!(server.ask(4, &queued, at(12)), Reply::Queued);
+    server.told();
+    assert_eq!(server.release(0, "c", at(13)), HoldUpdate::Applied);
+    assert_eq!(server.told(), [Delivered::Granted(4)]);
+}
+
+#[test]
 fn watchdog_renews_for_at_most_max_ttl() {
     for request in each_kind("a", WaitKind::No) {
         let mut server = Server::with_watchdog();

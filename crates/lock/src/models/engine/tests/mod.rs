@@ -5,6 +5,7 @@ mod histories;
 mod max_ttl;
 mod migration;
 mod quiet;
+mod retries;
 mod undelivered;
 mod waiting;
 mod watchdog;

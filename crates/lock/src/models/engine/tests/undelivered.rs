@@ -98,3 +98,74 @@ fn undelivered_grant_is_kept_once_a_retry_has_received_it() {
     assert_eq!(server.release(0, "2", at(1)), HoldUpdate::NotYours);
     assert_eq!(server.release(0, "1", at(1)), HoldUpdate::Applied);
 }
+
+/// The same request waits on two connections, and one of them closes before its reply.
+#[test]
+fn grant_is_kept_if_one_of_two_duplicates_received_it() {
+    for mode in [
+        Mode::Exclusive { reentrant: false },
+        REENTRANT,
+        Mode::SHARED,
+    ] {
+        for received in 0..2 {
+            let request = Params {
+                mode,
+                request: Some(1),
+                ..params("b", WaitKind::Block(None))
+            };
+            let mut server = Server::default();
+            server.hold(&params("a", WaitKind::No), at(0));
+            assert_eq!(server.ask(1, &request, at(0)), Reply::Waits);
+            assert_eq!(server.ask(2, &request, at(0)), Reply::Waits);
+            assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+            let grants = mem::take(&mut server.inbox.borrow_mut().grants);
+            assert_eq!(grants.len(), 2, "{mode:?}");
+            grants[received].mark_delivered();
+            for grant in grants {
+                server.engine.on_grant_reply_freed(grant, || true);
+            }
+            server.run(at(1));
+            assert_eq!(
+                server.release(0, "b", at(1)),
+                HoldUpdate::Applied,
+                "{mode:?}"
+            );
+            assert_eq!(server.lease_end(), None, "{mode:?}");
+        }
+    }
+}
+
+/// Hands lock 0 to the owner "b", and returns the grant, whose reply is still to be sent.
+fn pending_grant(server: &mut Server) -> Grant {
+    server.hold(&params("a", WaitKind::No), at(0));
+    let waiter = params("b", WaitKind::Block(None));
+    assert_eq!(server.ask(1, &waiter, at(0)), Reply::Waits);
+    assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+    server.inbox.borrow_mut().grants.remove(0)
+}
+
+/// Undoing the grant on a replica would free a lock that the new primary still has.
+#[test]
+fn undelivered_grant_is_not_undone_on_a_server_that_may_not_write() {
+    let mut server = Server::default();
+    let grant = pending_grant(&mut server);
+    assert!(!server.engine.on_grant_reply_freed(grant, || false));
+    server.run(at(1));
+    assert_eq!(server.lease_end(), Some(11));
+}
+
+/// Otherwise the owner could be told of a hold that the timer then takes away.
+#[test]
+fn undelivered_grant_is_undone_before_the_next_command_on_its_lock() {
+    let mut server = Server::default();
+    let grant = pending_grant(&mut server);
+    let undelivered = grant.token;
+    assert!(server.engine.on_grant_reply_freed(grant, || true));
+    let again = Params {
+        mode: REENTRANT,
+        ..params("b", WaitKind::No)
+    };
+    assert!(server.hold(&again, at(2)) > undelivered);
+    server.run(at(2));
+    assert_eq!(server.lease_end(), Some(12));
+}

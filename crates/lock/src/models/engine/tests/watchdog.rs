@@ -1,6 +1,7 @@
 //! Leases that the server renews, and the limits on them.
 
 use super::*;
+use crate::keyspace::LockEvent;
 
 #[test]
 fn a_watched_lease_is_renewed_until_its_release() {
@@ -235,4 +236,56 @@ fn permits_granted_to_a_waiter_count_against_max_renewals_per_user() {
     assert_eq!(server.told(), [Delivered::Granted(1)]);
     let refusal = Refusal::TooManyWatches("lock.max-renewals-per-user");
     assert_eq!(server.inbox.borrow().refused, [(2, refusal)]);
+}
+
+#[test]
+fn watchdog_renews_sooner_after_a_renewal_has_shortened_the_lease() {
+    let with_ttl = |ttl| Params {
+        ttl,
+        ..params("a", WaitKind::No)
+    };
+    let mut server = Server::with_watchdog();
+    server.hold(&with_ttl(300), at(0));
+    server.watches = false;
+    assert_eq!(server.renew(&with_ttl(30), at(0)), Ok(()));
+    server.run(at(10));
+    assert_eq!(server.lease_end(), Some(310));
+}
+
+/// While the server refuses writes, the module runs the timer only for due watches, to warn their holders.
+#[test]
+fn watch_is_due_after_a_third_of_its_ttl() {
+    let mut server = Server::with_watchdog();
+    server.hold(&params("a", WaitKind::No), at(0));
+    assert!(!server.engine.has_due_watches(at(2)));
+    assert!(server.engine.has_due_watches(at(3)));
+}
+
+#[test]
+fn watchdog_reports_a_deleted_lock_as_lost_and_leaves_the_connection_open() {
+    let mut server = Server::with_watchdog();
+    server.hold(&params("a", WaitKind::No), at(0));
+    server.keys.delete(Lock { db: 0, key: &[0] });
+    server.run(at(3));
+    assert_eq!(server.keys.events.last(), Some(&LockEvent::Lost));
+    assert_eq!(server.keys.disconnected, []);
+    assert!(server.engine.watches.is_empty());
+    assert_eq!(server.lease_end(), None);
+}
+
+/// Without a token, the watchdog could not tell this hold from the owner's next one.
+#[test]
+fn lock_of_other_software_can_be_renewed_but_not_watched() {
+    let request = params("a", WaitKind::No);
+    let deadline = Deadline(at(5).wall.as_millis().0);
+    let mut server = Server::with_watchdog();
+    let plain = Value::Text(b"a".to_vec(), Some(deadline));
+    server.keys.keys.insert((0, vec![0]), plain);
+    assert_eq!(
+        server.renew(&request, at(1)),
+        Err(Refusal::WatchWithoutToken)
+    );
+    server.watches = false;
+    assert_eq!(server.renew(&request, at(1)), Ok(()));
+    assert_eq!(server.lease_end(), Some(11));
 }
