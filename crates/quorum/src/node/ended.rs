@@ -49,7 +49,9 @@ mod tests {
         let count = CAPACITY as u64 + 5;
         for attempt in 0..count {
             ended.insert(Attempt(attempt));
-            ended.insert(Attempt(attempt));
+            if attempt % 2 == 0 {
+                ended.insert(Attempt(attempt));
+            }
         }
         for attempt in 0..count {
             assert_eq!(ended.contains(Attempt(attempt)), attempt >= 5, "{attempt}");

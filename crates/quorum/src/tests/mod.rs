@@ -3,6 +3,7 @@
 mod key;
 mod late;
 mod node;
+mod promises;
 mod rules;
 mod search;
 mod votes;

@@ -3,7 +3,7 @@
 use super::node::{Node, Sender};
 use crate::attempt::Attempt;
 use crate::round::{
-    Counts, MAX_NODES, Message, NodeReply, Nodes, Outcome, Request, Round, Step, validity,
+    Counts, MAX_NODES, Message, NodeReply, Nodes, Outcome, Request, Round, Stake, Step, validity,
 };
 use lock::fence::Token;
 use lock::lease::{MAX_TTL_MS, Ttl};
@@ -107,6 +107,53 @@ fn acquired(value: u64, validity: u64) -> Outcome {
     Outcome::Acquired { token, validity }
 }
 
+/// The coordinator gives up on slow nodes sooner if less is at stake, which would cost a renewal its lock.
+#[test]
+fn only_an_undecided_renewal_has_a_lease_at_stake() {
+    let mut renewal = begin(renew(), 3);
+    assert_eq!(renewal.stake(), Stake::Lease);
+    all_answer(&mut renewal, &[renewed(5); 2]);
+    assert_eq!(renewal.stake(), Stake::Nothing);
+    let mut acquisition = begin(acquire(), 3);
+    assert_eq!(acquisition.stake(), Stake::Nothing);
+    all_answer(&mut acquisition, &[granted(5), granted(6)]);
+    assert_eq!(acquisition.stake(), Stake::Reply);
+}
+
+/// The coordinator decides by these which nodes get a message again, and which may hold the winner's lock.
+#[test]
+fn round_reports_which_nodes_granted_and_which_failed() {
+    let mut round = begin(acquire(), 5);
+    assert_eq!(round.start(), at(0));
+    let replies = [
+        granted(5),
+        NodeReply::Refused,
+        NodeReply::Failed,
+        NodeReply::Unknown,
+    ];
+    all_answer(&mut round, &replies);
+    let nodes =
+        |has: fn(&Round, usize) -> bool| Vec::from_iter((0..5).filter(|node| has(&round, *node)));
+    assert_eq!(nodes(Round::has_granted), [0]);
+    assert_eq!(nodes(Round::has_failed), [2, 3]);
+    assert_eq!(
+        replies.map(NodeReply::is_stored),
+        [true, false, false, false]
+    );
+}
+
+#[test]
+fn renewal_does_not_change_the_token_of_another_attempts_hold() {
+    let other = NodeReply::Renewed {
+        token: token(4),
+        attempt: Attempt(2),
+    };
+    let mut round = begin(renew(), 3);
+    let steps = all_answer(&mut round, &[other, renewed(5), renewed(5)]);
+    assert_eq!(outcomes(&steps).len(), 1);
+    assert_eq!(sent_to(&steps), []);
+}
+
 /// After `withdraw` has undone the vote on node 0, the round must not grant the lock, whatever the nodes reply.
 #[test]
 fn acquire_fails_once_a_vote_is_withdrawn_whatever_the_nodes_reply() {
@@ -116,7 +163,9 @@ fn acquire_fails_once_a_vote_is_withdrawn_whatever_the_nodes_reply() {
         [NodeReply::Refused; 2],
     ] {
         let mut round = begin(acquire(), 3);
+        assert!(!round.is_withdrawn());
         assert_eq!(round.withdraw([0].into_iter().collect()), unvotes(1));
+        assert!(round.is_withdrawn());
         let steps = all_answer(&mut round, &[granted(5), others[0], others[1]]);
         assert_eq!(outcomes(&steps), [Outcome::NotAcquired]);
         assert_eq!(steps[..3], unvotes(3));

@@ -7,6 +7,7 @@ use crate::node::{Ballot, Extended, Found, Holder, Node, PartEnded, Voted, Windo
 use lock::fence::{Token, TokenGenerator};
 use lock::lease::{Deadline, Ttl};
 use lock::name::Lock;
+use lock::permits::Permits;
 use lock::record::{Owner, Record, RequestId};
 use lock::rules::{GrantWrite, Hold, LockState, Requester, StateAfterRelease};
 use lock::time::{MonotonicMicros, MonotonicMillis, Now, UnixMicros, UnixMillis};
@@ -433,6 +434,25 @@ fn changing_the_token_keeps_the_reentry_count_and_undoing_the_vote_frees_the_loc
     assert_eq!(put.value.as_slice(), b"lk1r:4:3:18:q:0000000000000007:o");
     let unvoted = node.unvote(&found, ballot.owner, Attempt(7), None);
     assert_eq!(unvoted, Some((Some(token(5)), StateAfterRelease::Free)));
+}
+
+/// A record in place of the share would replace the other readers' shares too.
+#[test]
+fn changing_the_token_of_a_share_writes_a_share() {
+    let (mut node, mut fence) = (Node::default(), TokenGenerator::default());
+    let ballot = ballot(true);
+    let request = ballot.as_acquire().request_id;
+    let share = |end| GrantWrite::Share(Deadline(end), Permits::ONE);
+    let mut key = Key::default();
+    key.grant(b'o', request.expect("an id"), token(5), &share(1_005));
+    let state = key.state(b'o', request);
+    let settled = node.settle(
+        &found(&state, NOW),
+        &ballot,
+        (token(5), token(6)),
+        &mut fence,
+    );
+    assert_eq!(settled, Voted::Settled(token(6), share(1_010)));
 }
 
 #[test]
