@@ -132,8 +132,9 @@ fn round_reports_which_nodes_granted_and_which_failed() {
         NodeReply::Unknown,
     ];
     all_answer(&mut round, &replies);
-    let nodes =
-        |has: fn(&Round, usize) -> bool| Vec::from_iter((0..5).filter(|node| has(&round, *node)));
+    let nodes = |has: fn(&Round, usize) -> bool| -> Vec<usize> {
+        (0..5).filter(|node| has(&round, *node)).collect()
+    };
     assert_eq!(nodes(Round::has_granted), [0]);
     assert_eq!(nodes(Round::has_failed), [2, 3]);
     assert_eq!(
