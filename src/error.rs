@@ -1,7 +1,7 @@
 //! The commands' error replies.
 
 use arguments::Printable;
-use lock::failover::Rejection;
+use lock::failover::ProofRejection;
 use lock::refusal::Refusal;
 use module_api::Failure;
 
@@ -23,7 +23,7 @@ pub(crate) enum Error {
     Unanswered(Printable),
     /// An error that Valkey deferred for a command under `LOCK.GUARD`. The text includes the error code.
     #[error("{0}")]
-    OfServer(String),
+    DeferredByServer(String),
     /// Memory is full. The text matches the server's own error.
     #[error("OOM command not allowed when used memory > 'maxmemory'.")]
     OutOfMemory,
@@ -53,7 +53,7 @@ pub(crate) enum Error {
     #[error("ERR '{0}' is not a proof from LOCK.QUIET PROOF")]
     MalformedProof(Printable),
     #[error("{code} {0}", code = .0.code())]
-    NoProof(#[from] Rejection),
+    NoProof(#[from] ProofRejection),
     /// A lock operation was refused, for example because its key has the wrong type.
     #[error(transparent)]
     Refused(#[from] Refusal),

@@ -5,7 +5,7 @@ use crate::clock::monotonic_clock;
 use crate::error::Error;
 use crate::locks::Locks;
 use crate::reply;
-use crate::waiter::Waiter as BlockedClient;
+use crate::waiter::BlockedClient;
 use arguments::{DEFAULT_COUNT, Options, Word, required};
 use lock::name::Lock;
 use lock::queue::{WaitState, Waiter};
@@ -60,7 +60,7 @@ fn describe(waiter: &Waiter<BlockedClient>, now: MonotonicMillis) -> Reply {
     };
     let way = match &waiter.wait_state {
         WaitState::Blocked(..) => "block",
-        WaitState::Kept(_) => "queue",
+        WaitState::Queued(_) => "queue",
     };
     let limit = limit.map_or(Reply::Nil, |limit| Reply::Integer(limit.get().into()));
     let entry = Reply::fields([

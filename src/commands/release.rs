@@ -1,13 +1,13 @@
 //! `LOCK.RELEASE key owner [TOKEN token] [REQID id]`
 
-use super::node::note_released;
+use super::node::free_released_quorum_lock;
 use crate::clock::clocks;
 use crate::error::Error;
-use crate::keys::Keys;
+use crate::keys::ServerKeyspace;
 use crate::locks::Locks;
 use crate::reply;
 use arguments::{Options, Word, owner, required};
-use lock::rules::Done;
+use lock::rules::HoldUpdate;
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, KeyUse, Reply, Spec};
 
 /// Releases a lock. A re-entered lock stays held until its hold count reaches zero.
@@ -37,13 +37,13 @@ impl Command<Locks> for Release {
         let Options { token, request, .. } =
             Options::parse(&mut args, &[Word::Token, Word::Request])?;
 
-        let (mut keys, lock) = Keys::with_named(ctx, key);
+        let (mut keys, lock) = ServerKeyspace::with_key_argument(ctx, key);
         let now = clocks();
         let engine = &mut module.engine;
         let done = engine.release(&mut keys, lock, owner, token, request, now)?;
-        if done == Done::Yes {
-            note_released(ctx, module, &mut keys, lock, owner, now);
+        if done == HoldUpdate::Applied {
+            free_released_quorum_lock(ctx, module, &mut keys, lock, owner, now);
         }
-        Ok(reply::done(done))
+        Ok(reply::hold_update(done))
     }
 }

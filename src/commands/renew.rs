@@ -2,12 +2,12 @@
 
 use crate::clock::clocks;
 use crate::error::Error;
-use crate::keys::Keys;
+use crate::keys::ServerKeyspace;
 use crate::locks::Locks;
 use crate::reply;
 use crate::waiter::CommandCaller;
 use arguments::{Options, Word, owner, required, ttl};
-use lock::engine::Lease;
+use lock::engine::RenewRequest;
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, KeyUse, Reply, Spec};
 
 /// Resets the TTL of a lock.
@@ -43,16 +43,16 @@ impl Command<Locks> for Renew {
             return Err(Error::WatchWithoutConnection);
         }
 
-        let lease = Lease {
+        let lease = RenewRequest {
             owner,
             ttl,
             token,
-            watch: watchdog,
+            wants_watchdog: watchdog,
         };
-        let (mut keys, lock) = Keys::with_named(ctx, key);
+        let (mut keys, lock) = ServerKeyspace::with_key_argument(ctx, key);
         let caller = CommandCaller::new(ctx, false);
         let engine = &mut module.engine;
         let done = engine.renew(&mut keys, lock, &lease, clocks(), &caller)?;
-        Ok(reply::done(done))
+        Ok(reply::hold_update(done))
     }
 }

@@ -3,7 +3,7 @@
 //! Changes are replicated as plain `ZADD` and `ZREM`, with a `PEXPIREAT` that keeps the key's expiry at the latest
 //! deadline. Removing the last share deletes the key.
 
-use super::key::{Holder, Holders, deadline};
+use super::key::{Holder, HoldersSummary, key_deadline};
 use crate::clock::wall_clock;
 use lock::fence::Token;
 use lock::lease::Deadline;
@@ -11,41 +11,41 @@ use lock::permits::Permits;
 use lock::record::{Owner, OwnerBuf, RequestId, RequestIdBuf};
 use lock::refusal::Refusal;
 use lock::rules::{LockState, Requester, Share, Shares};
-use lock::share::{self, MARK, MAX_DEADLINE, Member, Summary};
+use lock::share::{self, MARK, MAX_DEADLINE, Member, ShareSummary};
 use lock::time::UnixMillis;
 use module_api::{Key, KeyView, Kind, OpenKey, Scores, Side, Value, call};
 
 /// The score range of the permits whose leases are still valid at `now`: the `o:` members of shares with one permit,
 /// and the `p:` members of the others.
-fn lasting(now: UnixMillis) -> Scores {
+fn unexpired_range(now: UnixMillis) -> Scores {
     Scores {
-        min: share::exact(now.0),
-        max: share::exact(MAX_DEADLINE.0),
+        min: share::integer_to_score(now.0),
+        max: share::integer_to_score(MAX_DEADLINE.0),
         is_open: false,
     }
 }
 
 /// The score range of the permits whose leases have expired at `now`.
-fn expired(now: UnixMillis) -> Scores {
+fn expired_range(now: UnixMillis) -> Scores {
     Scores {
         min: 0.0,
-        max: share::exact(now.0),
+        max: share::integer_to_score(now.0),
         is_open: true,
     }
 }
 
 /// The score range of the holders of several permits whose deadline is at least `from`, and before `until`.
-fn summaries(from: Deadline, until: Deadline) -> Scores {
+fn summary_range(from: Deadline, until: Deadline) -> Scores {
     Scores {
-        min: Summary::boundary(from),
-        max: Summary::boundary(until),
+        min: ShareSummary::score_boundary(from),
+        max: ShareSummary::score_boundary(until),
         is_open: true,
     }
 }
 
 /// The score range of the token (`t:`) and request id (`r:`) members of the shares that have `token`.
-fn of_token(token: Token) -> Scores {
-    let score = share::exact(share::score_of_token(token));
+fn token_range(token: Token) -> Scores {
+    let score = share::integer_to_score(share::score_of_token(token));
     Scores {
         min: score,
         max: score,
@@ -62,10 +62,10 @@ const TOKENS: Scores = Scores {
 };
 
 /// The score range of all valid deadlines. Scores above `MAX_DEADLINE` are not deadlines.
-fn deadlines() -> Scores {
+fn deadline_range() -> Scores {
     Scores {
         min: 0.0,
-        max: share::exact(MAX_DEADLINE.0) + 1.0,
+        max: share::integer_to_score(MAX_DEADLINE.0) + 1.0,
         is_open: true,
     }
 }
@@ -80,7 +80,7 @@ pub(super) fn state<'k>(
     now: UnixMillis,
     drops: bool,
 ) -> Result<LockState<'k>, Refusal> {
-    check_mark(set)?;
+    check_is_share_set(set)?;
     let next_expiry = if drops {
         drop_expired(set, now)
     } else {
@@ -89,31 +89,33 @@ pub(super) fn state<'k>(
     let Some(next_expiry) = next_expiry else {
         return Ok(LockState::Free);
     };
-    let count = requester.counts.then(|| count_permits(set, now));
+    let count = requester
+        .needs_permit_count
+        .then(|| count_permits(set, now));
     let owner = requester.owner;
     let own = share_of(set, owner, now).map(|(deadline, permits)| {
-        let score = set.score(&share::token(owner));
+        let score = set.score(&share::token_member(owner));
         Share {
             token: score.and_then(share::token_of_score),
             deadline,
             permits,
-            is_repeated: score.is_some()
-                && requester
-                    .request
-                    .is_some_and(|request| set.score(&share::request(request, owner)) == score),
+            has_same_request_id: score.is_some()
+                && requester.request_id.is_some_and(|request| {
+                    set.score(&share::request_member(request, owner)) == score
+                }),
         }
     });
     Ok(LockState::Shared(Shares {
-        own,
-        count,
+        own_share: own,
+        permits_in_use: count,
         next_expiry,
-        highest: highest_token(set),
+        highest_token: highest_token(set),
     }))
 }
 
 /// The highest token of any share, including expired ones.
 fn highest_token(set: &KeyView<'_>) -> Option<Token> {
-    first(set, TOKENS, Side::Lowest).and_then(share::token_of_score)
+    first_score(set, TOKENS, Side::Lowest).and_then(share::token_of_score)
 }
 
 /// Whether a sorted set stores a shared lock, which the `MARK` member indicates.
@@ -122,7 +124,7 @@ pub(super) fn is_share_set(set: &KeyView<'_>) -> bool {
 }
 
 /// Fails with `WRONGTYPE` unless the sorted set has the `MARK` member, which identifies it as a lock.
-fn check_mark(set: &KeyView<'_>) -> Result<(), Refusal> {
+fn check_is_share_set(set: &KeyView<'_>) -> Result<(), Refusal> {
     if is_share_set(set) {
         Ok(())
     } else {
@@ -132,54 +134,54 @@ fn check_mark(set: &KeyView<'_>) -> Result<(), Refusal> {
 
 /// The deadline and permits of `owner`'s share, or `None` if it is missing or expired.
 fn share_of(set: &KeyView<'_>, owner: Owner<'_>, now: UnixMillis) -> Option<(Deadline, Permits)> {
-    let score = set.score(&share::holder(owner))?;
+    let score = set.score(&share::holder_member(owner))?;
     let (deadline, permits) = if let Some(deadline) = share::deadline_of_score(score) {
         (deadline, Permits::ONE)
     } else {
         // Go by the first permit, not by the summary. Expired permits are removed in order, so the share is whole if
         // that one is left. A summary can outlive its permits, and look valid to a server whose clock is behind.
-        let permits = Summary::of_score(score)?.permits;
-        let first = share::permits(token_of(set, owner)?, permits).next()?;
+        let permits = ShareSummary::of_score(score)?.permits;
+        let first = share::permit_members(token_of(set, owner)?, permits).next()?;
         (share::deadline_of_score(set.score(&first)?)?, permits)
     };
-    (!deadline.has_expired(now)).then(|| (capped(set, deadline), permits))
+    (!deadline.has_expired(now)).then(|| (cap_at_key_expiry(set, deadline), permits))
 }
 
 /// The token and permits of `owner`'s share, if it has several.
-fn several_of(set: &KeyView<'_>, owner: Owner<'_>) -> Option<(Token, Permits)> {
-    let summary = Summary::of_score(set.score(&share::holder(owner))?)?;
+fn multi_permit_share_of(set: &KeyView<'_>, owner: Owner<'_>) -> Option<(Token, Permits)> {
+    let summary = ShareSummary::of_score(set.score(&share::holder_member(owner))?)?;
     Some((token_of(set, owner)?, summary.permits))
 }
 
 /// The members that store the deadline of a share with several permits.
-fn lease_of_several(
+fn multi_permit_lease_members(
     owner: Owner<'_>,
     token: Token,
     deadline: Deadline,
     permits: Permits,
 ) -> impl Iterator<Item = (f64, Member)> {
-    let summary = Summary { deadline, permits };
+    let summary = ShareSummary { deadline, permits };
     // Permits have equal scores, so the server compares their names. It compares the fewest if each is inserted before
     // all others, and removed from the front.
-    share::permits(token, permits)
+    share::permit_members(token, permits)
         .rev()
-        .map(move |permit| (share::exact(deadline.0), permit))
-        .chain([(summary.score(), share::holder(owner))])
+        .map(move |permit| (share::integer_to_score(deadline.0), permit))
+        .chain([(summary.score(), share::holder_member(owner))])
 }
 
 /// Caps a share's deadline at the key's own expiry.
-fn capped(set: &KeyView<'_>, of_share: Deadline) -> Deadline {
-    deadline(set).map_or(of_share, |of_key| of_key.min(of_share))
+fn cap_at_key_expiry(set: &KeyView<'_>, of_share: Deadline) -> Deadline {
+    key_deadline(set).map_or(of_share, |of_key| of_key.min(of_share))
 }
 
 /// When the next share expires, or `None` if all have expired.
 pub(super) fn next_expiry(set: &KeyView<'_>, now: UnixMillis) -> Option<Deadline> {
-    deadline_of(set, first(set, lasting(now), Side::Lowest)?)
+    deadline_of(set, first_score(set, unexpired_range(now), Side::Lowest)?)
 }
 
 /// Converts a score to a deadline, capped at the key's expiry.
 fn deadline_of(set: &KeyView<'_>, score: f64) -> Option<Deadline> {
-    share::deadline_of_score(score).map(|deadline| capped(set, deadline))
+    share::deadline_of_score(score).map(|deadline| cap_at_key_expiry(set, deadline))
 }
 
 /// Whether an unexpired share has this token. Also removes a batch of expired shares.
@@ -188,18 +190,18 @@ pub(super) fn is_held_by(
     token: Token,
     now: UnixMillis,
 ) -> Result<bool, Refusal> {
-    check_mark(set)?;
+    check_is_share_set(set)?;
     drop_expired(set, now);
-    Ok(!holders_of(set, token, now).is_empty())
+    Ok(!holders_with_token(set, token, now).is_empty())
 }
 
 /// The current holders whose share has this token.
-pub(super) fn holders_of(set: &KeyView<'_>, token: Token, now: UnixMillis) -> Vec<Holder> {
+pub(super) fn holders_with_token(set: &KeyView<'_>, token: Token, now: UnixMillis) -> Vec<Holder> {
     let holder = |member: &Member| {
         let owner = share::owner_of_token(member)?;
         describe(set, owner, Some(token), now)
     };
-    let members = members(set, of_token(token));
+    let members = members(set, token_range(token));
     members.iter().filter_map(holder).collect()
 }
 
@@ -235,7 +237,7 @@ fn count_permits(set: &mut OpenKey<'_>, now: UnixMillis) -> usize {
         }
     });
     // Fall back to a scan if `ZCOUNT` is renamed or disabled.
-    count.unwrap_or_else(|| members(set, lasting(now)).len())
+    count.unwrap_or_else(|| members(set, unexpired_range(now)).len())
 }
 
 /// Summarizes a shared lock's current holders, and lists up to `count` of them, earliest expiry first.
@@ -243,8 +245,8 @@ pub(super) fn holders(
     set: &mut OpenKey<'_>,
     now: UnixMillis,
     count: usize,
-) -> Result<Holders, Refusal> {
-    check_mark(set)?;
+) -> Result<HoldersSummary, Refusal> {
+    check_is_share_set(set)?;
     let in_use = count_permits(set, now);
     let set: &KeyView<'_> = set;
     let some: Vec<Holder> = first_holders(set, now, count)
@@ -256,25 +258,25 @@ pub(super) fn holders(
         .collect();
     let mut extra_permits = 0;
     if some.len() < in_use {
-        let lasting = summaries(Deadline(now.0), MAX_DEADLINE);
+        let lasting = summary_range(Deadline(now.0), MAX_DEADLINE);
         set.walk(lasting, Side::Lowest, |_, score| {
-            let permits = Summary::of_score(score).map_or(1, |summary| summary.permits.get());
+            let permits = ShareSummary::of_score(score).map_or(1, |summary| summary.permits.get());
             extra_permits += usize::from(permits - 1);
             true
         });
     }
     let number = in_use.saturating_sub(extra_permits).max(some.len());
-    Ok(Holders {
+    Ok(HoldersSummary {
         is_held: !some.is_empty(),
-        number,
+        holder_count: number,
         extra_permits: in_use.saturating_sub(number),
-        deadline: deadline(set).filter(|_| number > 0),
+        deadline: key_deadline(set).filter(|_| number > 0),
         token: if some.len() < number {
             highest_token(set)
         } else {
             some.iter().filter_map(|holder| holder.token).max()
         },
-        some,
+        listed: some,
         is_shared: true,
         layout: "module",
     })
@@ -293,7 +295,7 @@ pub(super) fn sharers(set: &KeyView<'_>, limit: usize, now: UnixMillis) -> Optio
 /// not on how many permits they have.
 fn first_holders(set: &KeyView<'_>, now: UnixMillis, count: usize) -> Vec<(f64, Member)> {
     let mut found = Vec::new();
-    let mut range = lasting(now);
+    let mut range = unexpired_range(now);
     let mut skips = 0;
     while skips <= count {
         let mut permits_at = None;
@@ -312,10 +314,13 @@ fn first_holders(set: &KeyView<'_>, now: UnixMillis, count: usize) -> Vec<(f64, 
     }
     if skips > 0 {
         let most = found.len() + count;
-        let lasting = summaries(Deadline(now.0), MAX_DEADLINE);
+        let lasting = summary_range(Deadline(now.0), MAX_DEADLINE);
         set.walk(lasting, Side::Lowest, |member, score| {
-            if let Some(summary) = Summary::of_score(score) {
-                found.push((share::exact(summary.deadline.0), Member::from_slice(member)));
+            if let Some(summary) = ShareSummary::of_score(score) {
+                found.push((
+                    share::integer_to_score(summary.deadline.0),
+                    Member::from_slice(member),
+                ));
             }
             found.len() < most
         });
@@ -342,15 +347,15 @@ pub(super) fn add_share(
         // Remove as many expired permits as are added. The usual batch is too small to keep up with abandoned shares.
         drop_batch(set, wall_clock().as_millis(), permits.get().into());
     }
-    let by_token = share::exact(share::score_of_token(token));
+    let by_token = share::integer_to_score(share::score_of_token(token));
     let mut members: Vec<(f64, Member)> = Vec::new();
     if set.kind().is_some() {
         // If the owner held this lock before, remove the member with its old request id. The id is part of the member's
         // name, so `ZADD` would not overwrite it.
-        let request = request.map(|request| share::request(request, owner));
-        let mut earlier = members_of_one(set, owner);
+        let request = request.map(|request| share::request_member(request, owner));
+        let mut earlier = grant_members_of_one(set, owner);
         earlier.retain(|member| {
-            share::request_of(member, owner).is_some() && Some(member) != request.as_ref()
+            share::request_id_of(member, owner).is_some() && Some(member) != request.as_ref()
         });
         if !earlier.is_empty() {
             remove(set, &earlier);
@@ -360,39 +365,48 @@ pub(super) fn add_share(
         members.push((0.0, Member::from_slice(MARK)));
     }
     if permits.are_several() {
-        members.extend(lease_of_several(owner, token, deadline, permits));
+        members.extend(multi_permit_lease_members(owner, token, deadline, permits));
     } else {
-        members.push((share::exact(deadline.0), share::holder(owner)));
+        members.push((
+            share::integer_to_score(deadline.0),
+            share::holder_member(owner),
+        ));
     }
-    members.push((by_token, share::token(owner)));
-    members.extend(request.map(|request| (by_token, share::request(request, owner))));
+    members.push((by_token, share::token_member(owner)));
+    members.extend(request.map(|request| (by_token, share::request_member(request, owner))));
     add(set, &members);
 }
 
 /// Moves the deadline of an owner's share.
 pub(super) fn renew(set: &mut Key<'_>, owner: Owner<'_>, deadline: Deadline) {
-    if let Some((token, permits)) = several_of(set, owner) {
-        let members: Vec<_> = lease_of_several(owner, token, deadline, permits).collect();
+    if let Some((token, permits)) = multi_permit_share_of(set, owner) {
+        let members: Vec<_> = multi_permit_lease_members(owner, token, deadline, permits).collect();
         add(set, &members);
     } else {
-        add(set, &[(share::exact(deadline.0), share::holder(owner))]);
+        add(
+            set,
+            &[(
+                share::integer_to_score(deadline.0),
+                share::holder_member(owner),
+            )],
+        );
     }
 }
 
 /// Removes `owner`'s share, and deletes the key if no other share is left.
 pub(super) fn remove_share(set: &mut Key<'_>, owner: Owner<'_>) {
-    let mut members = members_of_one(set, owner);
-    members.push(share::holder(owner));
-    if let Some((token, permits)) = several_of(set, owner) {
-        members.extend(share::permits(token, permits));
+    let mut members = grant_members_of_one(set, owner);
+    members.push(share::holder_member(owner));
+    if let Some((token, permits)) = multi_permit_share_of(set, owner) {
+        members.extend(share::permit_members(token, permits));
     }
     remove(set, &members);
 }
 
 /// Removes a batch of expired shares. Returns the next deadline, or `None` if no valid share is left.
 fn drop_expired(set: &mut Key<'_>, now: UnixMillis) -> Option<Deadline> {
-    let earliest = first(set, deadlines(), Side::Lowest)?;
-    if earliest >= share::exact(now.0) {
+    let earliest = first_score(set, deadline_range(), Side::Lowest)?;
+    if earliest >= share::integer_to_score(now.0) {
         return deadline_of(set, earliest);
     }
     drop_batch(set, now, DROPPED_AT_ONCE);
@@ -402,7 +416,10 @@ fn drop_expired(set: &mut Key<'_>, now: UnixMillis) -> Option<Deadline> {
 /// Removes up to `count` expired permits, and the other members of expired shares.
 fn drop_batch(set: &mut Key<'_>, now: UnixMillis, count: usize) {
     let mut gone = Vec::new();
-    for range in [expired(now), summaries(Deadline(0), Deadline(now.0))] {
+    for range in [
+        expired_range(now),
+        summary_range(Deadline(0), Deadline(now.0)),
+    ] {
         let most = gone.len() + count;
         set.walk(range, Side::Lowest, |member, _| {
             gone.push(Member::from_slice(member));
@@ -415,20 +432,20 @@ fn drop_batch(set: &mut Key<'_>, now: UnixMillis, count: usize) {
     let owners = gone
         .iter()
         .filter_map(|member| share::owner_of_holder(member));
-    let mut members = members_of(set, &owners.collect::<Vec<_>>());
+    let mut members = grant_members_of(set, &owners.collect::<Vec<_>>());
     members.append(&mut gone);
     remove(set, &members);
 }
 
 /// The token of an owner's grant.
 fn token_of(set: &KeyView<'_>, owner: Owner<'_>) -> Option<Token> {
-    set.score(&share::token(owner))
+    set.score(&share::token_member(owner))
         .and_then(share::token_of_score)
 }
 
 /// The token (`t:`) and request id (`r:`) members of these owners. On a quorum node, several owners can have the same
 /// token, so the members that are found by token must be filtered by owner.
-fn members_of(set: &KeyView<'_>, owners: &[Owner<'_>]) -> Vec<Member> {
+fn grant_members_of(set: &KeyView<'_>, owners: &[Owner<'_>]) -> Vec<Member> {
     let mut tokens: Vec<Token> = owners
         .iter()
         .filter_map(|owner| token_of(set, *owner))
@@ -440,33 +457,33 @@ fn members_of(set: &KeyView<'_>, owners: &[Owner<'_>]) -> Vec<Member> {
     };
     tokens
         .into_iter()
-        .flat_map(|token| members(set, of_token(token)))
+        .flat_map(|token| members(set, token_range(token)))
         .filter(is_theirs)
         .collect()
 }
 
-/// Like [`members_of`], but cheaper for one owner.
-fn members_of_one(set: &KeyView<'_>, owner: Owner<'_>) -> Vec<Member> {
+/// Like [`grant_members_of`], but cheaper for one owner.
+fn grant_members_of_one(set: &KeyView<'_>, owner: Owner<'_>) -> Vec<Member> {
     let Some(token) = token_of(set, owner) else {
         return Vec::new();
     };
-    let mut found = members(set, of_token(token));
+    let mut found = members(set, token_range(token));
     found.retain(|member| share::owner_of_grant(member) == Some(owner));
     found
 }
 
 /// The request id stored with `owner`'s share, if any.
-pub(super) fn request_of_share(set: &KeyView<'_>, owner: Owner<'_>) -> Option<RequestIdBuf> {
-    members_of_one(set, owner)
+pub(super) fn request_id_of_share(set: &KeyView<'_>, owner: Owner<'_>) -> Option<RequestIdBuf> {
+    grant_members_of_one(set, owner)
         .iter()
-        .find_map(|member| share::request_of(member, owner))
+        .find_map(|member| share::request_id_of(member, owner))
         .map(RequestIdBuf::from)
 }
 
 /// Adds or updates members, and updates the key's expiry.
 fn add(set: &mut Key<'_>, members: &[(f64, Member)]) {
     set.add_members(members);
-    move_deadline(set);
+    update_key_expiry(set);
 }
 
 /// Removes members, or deletes the whole key if no share would remain.
@@ -475,36 +492,37 @@ fn remove(set: &mut Key<'_>, members: &[Member]) {
     // permits of a large share.
     if members.len() > 3 * DROPPED_AT_ONCE {
         set.remove_members(members);
-        if first(set, deadlines(), Side::Lowest).is_some() {
-            move_deadline(set);
+        if first_score(set, deadline_range(), Side::Lowest).is_some() {
+            update_key_expiry(set);
         } else {
             set.delete();
         }
         return;
     }
     let mut has_others = false;
-    set.walk(deadlines(), Side::Lowest, |member, _| {
+    set.walk(deadline_range(), Side::Lowest, |member, _| {
         has_others = !members.iter().any(|removed| removed.as_slice() == member);
         !has_others
     });
     if has_others {
         set.remove_members(members);
-        move_deadline(set);
+        update_key_expiry(set);
     } else {
         set.delete();
     }
 }
 
 /// Sets the key's expiry to the latest deadline of any share, if it differs.
-fn move_deadline(set: &mut Key<'_>) {
-    let latest = first(set, deadlines(), Side::Highest).and_then(share::deadline_of_score);
-    if let Some(latest) = latest.filter(|latest| deadline(set) != Some(*latest)) {
+fn update_key_expiry(set: &mut Key<'_>) {
+    let latest =
+        first_score(set, deadline_range(), Side::Highest).and_then(share::deadline_of_score);
+    if let Some(latest) = latest.filter(|latest| key_deadline(set) != Some(*latest)) {
         set.expire_at(latest.0);
     }
 }
 
 /// The lowest or highest score in a range.
-fn first(set: &KeyView<'_>, range: Scores, side: Side) -> Option<f64> {
+fn first_score(set: &KeyView<'_>, range: Scores, side: Side) -> Option<f64> {
     let mut found = None;
     set.walk(range, side, |_, score| {
         found = Some(score);

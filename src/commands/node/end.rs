@@ -1,12 +1,12 @@
 //! `LOCK.NODE END key owner [TOKEN token]`
 
-use super::part::Part;
+use super::part::NodeLock;
 use crate::error::Error;
 use crate::locks::Locks;
 use crate::reply;
 use arguments::{Options, Word, owner, required};
 use lock::record::RequestIdBuf;
-use lock::rules::{Done, Requester};
+use lock::rules::{HoldUpdate, Requester};
 use module_api::{Args, Context, Reply};
 use quorum::node::{Holder, PartEnded};
 
@@ -24,7 +24,7 @@ pub(crate) fn run(
     let owner = owner(required(&mut args)?.bytes())?;
     let options = Options::parse(&mut args, &[Word::Token])?;
 
-    let mut part = Part::open(ctx, module, key);
+    let mut part = NodeLock::open(ctx, module, key);
     let of_share = part.request_of_share(owner);
     let holder = Holder {
         owner,
@@ -39,9 +39,9 @@ pub(crate) fn run(
             part.release(owner, token, remainder);
             return Ok(Reply::Bulk(attempt.0.to_string().into_bytes()));
         }
-        PartEnded::NotYours => Done::NotYours,
-        PartEnded::NoLock => Done::NoLock,
+        PartEnded::NotYours => HoldUpdate::NotYours,
+        PartEnded::NoLock => HoldUpdate::NoLock,
     };
     part.module.engine.stats.stale_releases += 1;
-    Ok(reply::done(missed))
+    Ok(reply::hold_update(missed))
 }

@@ -1,20 +1,21 @@
 //! Compares the engine with a naive model, on random histories of several locks.
 //!
-//! The real engine runs over a [`Memory`] keyspace. `Model` keeps its waiters in a `Vec`, and scans it for every
-//! decision.
+//! The real engine runs over a [`MemoryKeyspace`] keyspace. `Model` keeps its waiters in a `Vec`, and scans it for
+//! every decision.
 
 use crate::deadlock::MAX_STEPS;
 use crate::delivery::{Grant, WaitResult};
 use crate::engine::{Caller, Engine, Outcome, Request, Timeout, Wait};
+use crate::fence::Token;
 use crate::keyspace::Keyspace;
 use crate::lease::{Deadline, Ttl};
-use crate::memory::{Memory, Value};
+use crate::memory::{MemoryKeyspace, Value};
 use crate::name::Lock;
 use crate::permits::Permits;
-use crate::queue::{Client, Limits};
+use crate::queue::{Client, WaitLimits};
 use crate::record::{Owner, RequestId};
 use crate::refusal::Refusal;
-use crate::rules::{Acquire, Done, Mode};
+use crate::rules::{Acquire, HoldUpdate, Mode};
 use crate::time::{MonotonicMicros, Now, UnixMicros};
 use crate::watchdog::ClientId;
 use proptest::prelude::*;
@@ -29,7 +30,7 @@ const OWNERS: [&str; 5] = ["a", "b", "c", "d", "e"];
 /// The longest TTL of a generated request, which also serves as `lock.max-ttl`. Some generated `QUEUE` durations are
 /// longer, so that capping a lease is tested too.
 const MAX_TTL: u64 = 39;
-const LIMITS: Limits = Limits {
+const LIMITS: WaitLimits = WaitLimits {
     total: 9,
     per_lock: 5,
     per_user: 100,
@@ -215,7 +216,7 @@ impl Client for Blocked {
             }
             WaitResult::NotGranted => inbox.told.push(Delivered::NotGranted(self.id)),
             WaitResult::Queued => inbox.told.push(Delivered::Queued(self.id)),
-            WaitResult::Refused(Refusal::OtherPermits(_)) => {
+            WaitResult::Refused(Refusal::PermitsMismatch(_)) => {
                 inbox.told.push(Delivered::OtherPermits(self.id));
             }
             WaitResult::Refused(Refusal::Ended) => inbox.told.push(Delivered::Ended(self.id)),
@@ -277,7 +278,7 @@ enum Reply {
 /// The engine with its keys.
 struct Server {
     engine: Engine<Blocked>,
-    keys: Memory,
+    keys: MemoryKeyspace,
     inbox: Rc<RefCell<Inbox>>,
     /// Whether requests ask the watchdog to renew their leases.
     watches: bool,
@@ -289,7 +290,7 @@ impl Default for Server {
         engine.limits = LIMITS;
         Self {
             engine,
-            keys: Memory::default(),
+            keys: MemoryKeyspace::default(),
             inbox: Rc::default(),
             watches: false,
         }
@@ -297,31 +298,38 @@ impl Default for Server {
 }
 
 impl Server {
-    fn ask(&mut self, id: u32, params: &Params, now: Now) -> Reply {
+    /// Sends an acquire on connection `id`. With a `token`, it is a re-entry with `TOKEN`.
+    fn acquire(
+        &mut self,
+        id: u32,
+        params: &Params,
+        token: Option<Token>,
+        now: Now,
+    ) -> Result<Outcome, Refusal> {
         let (request, channel) = (params.request.map(|id| [id]), id.to_be_bytes());
         let request = Request {
-            asked: Acquire {
+            acquire: Acquire {
                 owner: owner(params.owner),
                 ttl: Ttl::from_millis(params.ttl).expect("in range"),
-                request: request
+                request_id: request
                     .as_ref()
                     .map(|id| RequestId::new(id).expect("in range")),
                 mode: params.mode,
-                granted: None,
+                earlier_token: None,
             },
             wait: match params.wait_kind {
                 WaitKind::No => Wait::No,
                 WaitKind::Block(ms) => Wait::Block(timeout(ms)),
-                WaitKind::GiveUp => Wait::GiveUp,
-                WaitKind::Keep(keep_ms, poll) => Wait::Keep {
+                WaitKind::GiveUp => Wait::LeaveQueue,
+                WaitKind::Keep(keep_ms, poll) => Wait::Queue {
                     keep_ms,
                     channel: Some(&channel),
                     poll: poll.map(|ms| timeout(Some(ms))),
                 },
             },
-            watch: self.watches,
-            held_by: None,
-            is_out_of_memory: false,
+            wants_watchdog: self.watches,
+            reentry_token: token,
+            is_out_of_memory: self.keys.is_out_of_memory,
         };
         let locks: Vec<[u8; 1]> = params.locks.iter().map(|lock| [*lock]).collect();
         let locks: Vec<Lock<'_>> = locks.iter().map(|key| Lock { db: 0, key }).collect();
@@ -330,25 +338,28 @@ impl Server {
             inbox: &self.inbox,
         };
         let (engine, keys) = (&mut self.engine, &mut self.keys);
-        let outcome = match &*locks {
+        match &*locks {
             [lock] => engine.acquire(keys, *lock, &request, now, &caller),
             locks => engine.acquire_all(keys, locks, &request, now, &caller),
-        };
-        match outcome {
+        }
+    }
+
+    fn ask(&mut self, id: u32, params: &Params, now: Now) -> Reply {
+        match self.acquire(id, params, None, now) {
             Ok(Outcome::Granted(_)) => Reply::Granted,
             Ok(Outcome::Busy) => Reply::Busy,
             Ok(Outcome::Queued) => Reply::Queued,
-            Ok(Outcome::Waits) => Reply::Waits,
+            Ok(Outcome::Blocked) => Reply::Waits,
             Err(Refusal::Deadlock(_)) => Reply::Deadlock,
-            Err(Refusal::QueueFull(_) | Refusal::OwnerWaits) => Reply::QueueFull,
+            Err(Refusal::QueueFull(_) | Refusal::TooManyOwnerWaits) => Reply::QueueFull,
             Err(Refusal::Ended) => Reply::Ended,
-            Err(Refusal::OtherPermits(_)) => Reply::OtherPermits,
+            Err(Refusal::PermitsMismatch(_)) => Reply::OtherPermits,
             Err(Refusal::Quiet(_)) => Reply::Quiet,
             Err(refusal) => panic!("{refusal:?}"),
         }
     }
 
-    fn release(&mut self, lock: u8, name: &str, now: Now) -> Done {
+    fn release(&mut self, lock: u8, name: &str, now: Now) -> HoldUpdate {
         let lock = Lock {
             db: 0,
             key: &[lock],
@@ -363,8 +374,8 @@ impl Server {
             db: 0,
             key: &[lock],
         };
-        if let Some(name) = self.engine.waits.name(lock) {
-            self.engine.waits.mark(name, is_deleted);
+        if let Some(name) = self.engine.waits.contended_name(lock) {
+            self.engine.waits.on_key_changed(name, is_deleted);
         }
     }
 
@@ -385,12 +396,12 @@ impl Server {
             let grants = mem::take(&mut self.inbox.borrow_mut().grants);
             for grant in grants {
                 grant.mark_delivered();
-                self.engine.delivered(grant, || true);
+                self.engine.on_grant_reply_freed(grant, || true);
             }
             if self.next_due(now) != Some(0) {
                 return;
             }
-            self.engine.time_out(now);
+            self.engine.time_out_waiters(now);
             assert!(self.engine.run_timers(&mut self.keys, now));
         }
         panic!("something stays due");
@@ -956,7 +967,7 @@ impl Pair {
                         }
                     }
                     self.model.settle(lock);
-                    prop_assert_eq!(self.server.release(lock, name, now), Done::Yes);
+                    prop_assert_eq!(self.server.release(lock, name, now), HoldUpdate::Applied);
                 }
             }
             Op::Renew(lock, index, ttl) => {
@@ -968,11 +979,11 @@ impl Pair {
                     let holder = &mut holders[index];
                     holder.until = wall + i64::from(ttl);
                     self.model.unclaimed.remove(&holder.grant);
-                    let lease = crate::engine::Lease {
+                    let lease = crate::engine::RenewRequest {
                         owner: owner(holder.owner),
                         ttl: Ttl::from_millis(ttl.into()).expect("in range"),
                         token: None,
-                        watch: false,
+                        wants_watchdog: false,
                     };
                     let lock = Lock {
                         db: 0,
@@ -985,7 +996,7 @@ impl Pair {
                         ..
                     } = &mut self.server;
                     let renewed = engine.renew(keys, lock, &lease, now, &TestCaller { id, inbox });
-                    prop_assert_eq!(renewed, Ok(Done::Yes));
+                    prop_assert_eq!(renewed, Ok(HoldUpdate::Applied));
                 }
             }
             Op::Delete(lock) => {
@@ -1027,10 +1038,10 @@ impl Pair {
                     } else {
                         waiters.remove(place);
                     }
-                    let gone = self.server.engine.client_gone(id, now);
+                    let gone = self.server.engine.on_client_gone(id, now);
                     let gone = gone.map(|(client, is_kept)| (client.id, is_kept));
                     prop_assert_eq!(gone, Some((id, is_kept)));
-                    prop_assert!(self.server.engine.client_gone(id, now).is_none());
+                    prop_assert!(self.server.engine.on_client_gone(id, now).is_none());
                 }
             }
             Op::Pass(ms) => {
@@ -1040,13 +1051,13 @@ impl Pair {
             Op::SetClock(ms) => self.model.wall += i64::from(ms),
             Op::Flush => {
                 self.server.keys.keys.clear();
-                self.server.engine.waits.mark_all();
+                self.server.engine.waits.schedule_recheck_of_all();
                 self.model.holders.clear();
             }
             Op::Quiet(ms) => {
                 let quiet = &mut self.server.engine.quiet;
                 quiet.begin(ms.into(), 0, now.monotonic.as_millis());
-                self.model.quiet_until = self.model.monotonic + quiet.left(now);
+                self.model.quiet_until = self.model.monotonic + quiet.left_ms(now);
             }
         }
         Ok(())
@@ -1118,7 +1129,7 @@ impl Pair {
                     .keys
                     .state(lock, requester, now.wall.as_millis());
                 let lease = state.ok().and_then(|state| {
-                    Some((state.own(owner(name))?.deadline, state.own_permits()))
+                    Some((state.hold_of(owner(name))?.deadline, state.own_permits()))
                 });
                 let holder = holders.iter().find(|holder| holder.owner == name);
                 let expected = holder.map(|holder| (Some(Deadline(holder.until)), holder.permits));
@@ -1151,923 +1162,9 @@ fn check_with_steps(
     }
     // Removing all waiters must leave the wait table empty.
     while pair.server.engine.waits.take_any().is_some() {}
-    prop_assert!(pair.server.engine.waits.holds_nothing());
+    prop_assert!(pair.server.engine.waits.has_no_entries());
     Ok(())
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::engine::SLICE;
-    use crate::time::{MonotonicMillis, UnixMillis};
-    use crate::watchdog::WatchLimits;
-    use proptest::sample::Index;
-    use proptest::test_runner::RngSeed;
-
-    proptest! {
-        #![proptest_config(ProptestConfig::with_cases(2_000))]
-
-        #[test]
-        fn engine_matches_the_model_on_random_histories(
-            history in prop::collection::vec(any::<[u8; 8]>().prop_map(Op::from), 1..120),
-        ) {
-            check(history)?;
-        }
-    }
-
-    proptest! {
-        #![proptest_config(ProptestConfig::with_cases(300))]
-
-        /// In the general histories, requests for permits seldom meet on one lock.
-        #[test]
-        fn engine_matches_the_model_on_random_histories_of_one_semaphore(
-            history in prop::collection::vec(any::<[u8; 8]>(), 1..120),
-        ) {
-            check(history.into_iter().map(|[kind, _, owner, mode, request, ttl, number, _]| {
-                Op::from([kind, 0, owner, mode | 3, request, ttl, number, 1])
-            }))?;
-        }
-    }
-
-    proptest! {
-        #![proptest_config(ProptestConfig {
-            rng_seed: RngSeed::Fixed(1),
-            ..ProptestConfig::with_cases(300)
-        })]
-
-        #[test]
-        fn deadlock_search_at_its_step_limit_reports_no_false_deadlock(
-            changes in prop::collection::vec((any::<Index>(), any::<[u8; 8]>()), 0..4),
-            later in prop::collection::vec(any::<[u8; 8]>(), 0..40),
-            max_steps in 1..6_usize,
-        ) {
-            let mut history = a_waiting_reader_releases_its_share();
-            for (index, bytes) in changes {
-                history.insert(index.index(history.len()), bytes.into());
-            }
-            history.extend(later.into_iter().map(Op::from));
-            check_with_steps(history, max_steps)?;
-        }
-    }
-
-    /// Builds a history that can leave a stale entry in the deadlock search's cache, which random histories almost
-    /// never do.
-    ///
-    /// Owner "a" holds a share of lock 0, and waits for lock 2, which owner "c" holds. Then "c" requests lock 0. With a
-    /// low step limit, the search can cache "a" as a waiting holder of lock 0 but miss the cycle, so "c" is queued.
-    ///
-    /// Then "a" releases its share and requests lock 2 again. The search for that request must not treat "a" as a
-    /// holder of lock 0, or it could report a false deadlock.
-    fn a_waiting_reader_releases_its_share() -> Vec<Op> {
-        let ask = |owner, lock, mode| {
-            let (locks, wait_kind) = (vec![lock], WaitKind::Block(None));
-            Op::Ask(Params {
-                locks,
-                mode,
-                ..params(owner, wait_kind)
-            })
-        };
-        let read = |owner, lock| ask(owner, lock, Mode::SHARED);
-        let write = |owner, lock| ask(owner, lock, Mode::Exclusive { reentrant: false });
-        let holds = [read("a", 0), read("b", 0), write("a", 1), write("c", 2)];
-        let waits = [write("a", 2), write("d", 1), write("e", 0), write("c", 0)];
-        [&holds[..], &waits, &[Op::Release(0, 0), write("a", 2)]].concat()
-    }
-
-    /// `QUEUE 0` does not remove a `BLOCK` request with the same id. Once that request is granted, a further copy must
-    /// get the grant too, not `ENDED`.
-    #[test]
-    fn retry_gets_the_grant_of_its_blocked_original_even_after_a_cancel_with_queue_0() {
-        let ask = |wait_kind| {
-            Op::Ask(Params {
-                ttl: 22,
-                request: Some(0),
-                ..params("a", wait_kind)
-            })
-        };
-        let history = [
-            ask(WaitKind::No),
-            Op::Quiet(0),
-            ask(WaitKind::Block(None)),
-            ask(WaitKind::GiveUp),
-            Op::Pass(12),
-            ask(WaitKind::No),
-        ];
-        check(history).unwrap();
-    }
-
-    #[test]
-    fn release_cancels_the_holders_retries_that_wait_for_a_quiet_time_to_end() {
-        let ask = |wait_kind| {
-            Op::Ask(Params {
-                request: Some(0),
-                ..params("a", wait_kind)
-            })
-        };
-        let history = [
-            ask(WaitKind::No),
-            Op::Quiet(2),
-            ask(WaitKind::Block(None)),
-            ask(WaitKind::Keep(20, None)),
-            Op::Release(0, 0),
-            Op::Pass(8),
-        ];
-        check(history).unwrap();
-    }
-
-    fn at(ms: u64) -> Now {
-        Now {
-            wall: UnixMicros((1_000_000 + ms) * 1_000),
-            monotonic: MonotonicMicros(ms * 1_000),
-        }
-    }
-
-    fn params(owner: &'static str, wait_kind: WaitKind) -> Params {
-        Params {
-            locks: vec![0],
-            owner,
-            ttl: 10,
-            mode: Mode::Exclusive { reentrant: false },
-            request: None,
-            wait_kind,
-        }
-    }
-
-    /// A lock whose key still exists after its lease has expired is rechecked once per timer run, not in an endless
-    /// loop. Such a key can exist because the server's cached clock lags behind the module's.
-    #[test]
-    fn expired_lock_whose_key_still_exists_is_rechecked_once_per_timer_run() {
-        let mut server = Server::default();
-        assert_eq!(
-            server.ask(1, &params("a", WaitKind::No), at(0)),
-            Reply::Granted
-        );
-        assert_eq!(
-            server.ask(2, &params("b", WaitKind::Block(None)), at(0)),
-            Reply::Waits
-        );
-        for _ in 0..3 {
-            assert_eq!(server.next_due(at(11)), Some(0));
-            assert!(server.engine.run_timers(&mut server.keys, at(11)));
-            assert_eq!(server.told(), []);
-        }
-        server.keys.expire(UnixMillis(1_000_011));
-        assert!(server.engine.run_timers(&mut server.keys, at(11)));
-        assert_eq!(server.told(), [Delivered::Granted(2)]);
-    }
-
-    /// While grants are paused (the quiet time), a holder keeps its lock and can release it, but no waiter gets it.
-    /// When the pause ends, the waiters get the lock in order of arrival.
-    #[test]
-    fn waiters_are_granted_in_order_when_a_quiet_time_ends() {
-        let mut server = Server::default();
-        assert_eq!(
-            server.ask(1, &params("a", WaitKind::No), at(0)),
-            Reply::Granted
-        );
-        server.engine.quiet.begin(98, 0, MonotonicMillis(0));
-        assert_eq!(
-            server.ask(2, &params("b", WaitKind::No), at(1)),
-            Reply::Busy
-        );
-        for (id, owner) in [(3, "c"), (4, "d")] {
-            let params = params(owner, WaitKind::Block(None));
-            assert_eq!(server.ask(id, &params, at(1)), Reply::Waits);
-        }
-        assert_eq!(server.release(0, "a", at(2)), Done::Yes);
-        let other = Params {
-            locks: vec![1],
-            ..params("b", WaitKind::No)
-        };
-        assert_eq!(server.ask(5, &other, at(3)), Reply::Quiet);
-        server.run(at(99));
-        assert_eq!(server.told(), []);
-        assert_eq!(server.next_due(at(99)), Some(1_000));
-        server.run(at(100));
-        assert_eq!(server.told(), [Delivered::Granted(3)]);
-        assert_eq!(server.release(0, "c", at(101)), Done::Yes);
-        assert_eq!(server.told(), [Delivered::Granted(4)]);
-        assert_eq!(server.ask(6, &other, at(101)), Reply::Granted);
-    }
-
-    #[test]
-    fn waiters_are_granted_when_the_pause_after_a_stall_ends() {
-        let mut server = Server::default();
-        server.engine.quiet.heartbeat(true, at(0));
-        assert_eq!(
-            server.ask(1, &params("a", WaitKind::No), at(0)),
-            Reply::Granted
-        );
-        let waiting = params("b", WaitKind::Block(None));
-        assert_eq!(server.ask(2, &waiting, at(0)), Reply::Waits);
-        assert_eq!(server.release(0, "a", at(3_000)), Done::Yes);
-        server.run(at(3_000));
-        server.engine.quiet.heartbeat(true, at(3_000));
-        assert_eq!(server.told(), []);
-        for ms in (4_000..=8_000).step_by(1_000) {
-            server.engine.quiet.heartbeat(true, at(ms));
-        }
-        server.run(at(8_000));
-        assert_eq!(server.told(), [Delivered::Granted(2)]);
-    }
-
-    /// A waiting request is refused if `lock.max-ttl` was lowered below its TTL while it waited.
-    #[test]
-    fn waiter_is_refused_if_max_ttl_was_lowered_below_its_ttl() {
-        let mut server = Server::default();
-        assert_eq!(
-            server.ask(1, &params("a", WaitKind::No), at(0)),
-            Reply::Granted
-        );
-        let waiting = params("b", WaitKind::Block(None));
-        assert_eq!(server.ask(2, &waiting, at(0)), Reply::Waits);
-        server.engine.max_ttl.set(9, MonotonicMillis(0));
-        assert_eq!(server.release(0, "a", at(1)), Done::Yes);
-        assert_eq!(server.told(), []);
-        assert_eq!(server.inbox.borrow().refused, [(2, Refusal::TtlOverMax(9))]);
-        assert!(server.keys.keys.is_empty());
-    }
-
-    /// An expired lock goes to its waiter, even if a new request arrives before the timer has noticed the expiry.
-    #[test]
-    fn expired_lock_goes_to_its_waiter_before_a_new_acquire() {
-        let mut server = Server::default();
-        assert_eq!(
-            server.ask(1, &params("a", WaitKind::No), at(0)),
-            Reply::Granted
-        );
-        assert_eq!(
-            server.ask(2, &params("b", WaitKind::Block(None)), at(0)),
-            Reply::Waits
-        );
-        server.keys.expire(UnixMillis(1_000_011));
-        assert_eq!(
-            server.ask(3, &params("c", WaitKind::No), at(11)),
-            Reply::Busy
-        );
-        assert_eq!(server.told(), [Delivered::Granted(2)]);
-    }
-
-    /// A `QUEUE` request that is not retried in time loses its queue position, even if the timer has not removed it
-    /// yet.
-    #[test]
-    fn queued_request_expires_unless_refreshed() {
-        let kept = |owner, keep_ms| Params {
-            request: Some(1),
-            ..params(owner, WaitKind::Keep(keep_ms, None))
-        };
-        let mut server = Server::default();
-        assert_eq!(
-            server.ask(1, &params("a", WaitKind::No), at(0)),
-            Reply::Granted
-        );
-        assert_eq!(server.ask(2, &kept("late", 5), at(0)), Reply::Queued);
-        assert_eq!(server.ask(3, &kept("gone", 5), at(1)), Reply::Queued);
-        assert_eq!(server.ask(4, &kept("c", 50), at(1)), Reply::Queued);
-        // Owner "late" retries just as its 5 ms run out, so it moves to the end of the queue. Owner "gone" never
-        // retries, and expires at 6 ms. So when the holder "a" releases, the lock goes to the third waiter, "c".
-        assert_eq!(server.ask(5, &kept("late", 5), at(5)), Reply::Queued);
-        assert_eq!(server.release(0, "a", at(6)), Done::Yes);
-        assert_eq!(server.ask(6, &kept("c", 50), at(6)), Reply::Granted);
-    }
-
-    /// Withdrawing a request also unblocks a client that is still blocked on it.
-    #[test]
-    fn a_request_that_gives_up_leaves_the_queue() {
-        let asked = |wait_kind| Params {
-            request: Some(1),
-            ..params("b", wait_kind)
-        };
-        let mut server = Server::default();
-        assert_eq!(
-            server.ask(1, &params("a", WaitKind::No), at(0)),
-            Reply::Granted
-        );
-        let question = asked(WaitKind::Keep(50, Some(20)));
-        assert_eq!(server.ask(2, &question, at(0)), Reply::Waits);
-        assert_eq!(server.ask(3, &asked(WaitKind::GiveUp), at(1)), Reply::Busy);
-        assert_eq!(server.told(), [Delivered::NotGranted(2)]);
-        assert_eq!(server.release(0, "a", at(2)), Done::Yes);
-        assert!(server.keys.keys.is_empty());
-    }
-
-    #[test]
-    fn a_watched_lease_is_renewed_until_its_release() {
-        let mut server = Server::default();
-        assert_eq!(
-            server.ask(1, &params("a", WaitKind::No), at(0)),
-            Reply::Granted
-        );
-        server.engine.watches.limits = WatchLimits {
-            per_client: 1,
-            per_user: 1,
-            renewals_per_user: 100_000,
-            min_ttl_ms: 1,
-            max_hold_ms: 1_000,
-        };
-        let lease = crate::engine::Lease {
-            owner: owner("a"),
-            ttl: Ttl::from_millis(10).expect("in range"),
-            token: None,
-            watch: true,
-        };
-        let caller = TestCaller {
-            id: 1,
-            inbox: &server.inbox,
-        };
-        let (lock, keys) = (Lock { db: 0, key: &[0] }, &mut server.keys);
-        // Renew with `WATCHDOG` twice. The limits allow only one watch, but the second request must succeed too,
-        // because it is for the same watch.
-        for _ in 0..2 {
-            let renewed = server.engine.renew(keys, lock, &lease, at(0), &caller);
-            assert_eq!(renewed, Ok(Done::Yes));
-        }
-        server.run(at(5));
-        server.keys.expire(UnixMillis(1_000_012));
-        assert_eq!(server.release(0, "a", at(12)), Done::Yes);
-        assert!(server.engine.watches.is_empty());
-    }
-
-    #[test]
-    fn waiter_is_refused_after_losing_its_acl_permission() {
-        let mut server = Server::default();
-        assert_eq!(
-            server.ask(1, &params("a", WaitKind::No), at(0)),
-            Reply::Granted
-        );
-        let waiting = params("b", WaitKind::Block(None));
-        assert_eq!(server.ask(2, &waiting, at(0)), Reply::Waits);
-        server.keys.permits_nobody = true;
-        assert_eq!(server.release(0, "a", at(1)), Done::Yes);
-        assert_eq!(server.inbox.borrow().refused, [(2, Refusal::NotPermitted)]);
-        assert!(server.keys.keys.is_empty());
-    }
-
-    #[test]
-    fn tokens_rise_over_a_restart_with_a_clock_that_was_set_back() {
-        let mut server = Server::default();
-        assert_eq!(
-            server.ask(1, &params("a", WaitKind::No), at(5)),
-            Reply::Granted
-        );
-        server.engine = Engine::default();
-        assert_eq!(server.release(0, "a", at(0)), Done::Yes);
-        let next = server.engine.fence.mint(at(0).wall).expect("in range");
-        assert!(next.get() > at(5).wall.0);
-    }
-
-    #[test]
-    fn undelivered_grant_goes_to_the_next_waiter() {
-        let mut server = Server::default();
-        assert_eq!(
-            server.ask(1, &params("a", WaitKind::No), at(0)),
-            Reply::Granted
-        );
-        for (id, owner) in [(2, "b"), (3, "c")] {
-            let params = params(owner, WaitKind::Block(None));
-            assert_eq!(server.ask(id, &params, at(0)), Reply::Waits);
-        }
-        assert_eq!(server.release(0, "a", at(1)), Done::Yes);
-        let grant = server.inbox.borrow_mut().grants.pop().expect("a grant");
-        assert!(server.engine.delivered(grant, || true));
-        server.run(at(1));
-        assert_eq!(
-            server.told(),
-            [Delivered::Granted(2), Delivered::Granted(3)]
-        );
-        assert_eq!(server.release(0, "b", at(1)), Done::NotYours);
-        assert_eq!(server.release(0, "c", at(1)), Done::Yes);
-        assert!(server.keys.keys.is_empty());
-    }
-
-    /// Losing the reply for one hold must not shorten the lease that the owner's other hold relies on.
-    ///
-    /// Owner "b" waits with two re-entrant requests, and both are granted together. The reply to the first, a `QUEUE`
-    /// request, is lost. If that were the only hold, the lease would be cut to the `QUEUE` duration of 5 ms. But the
-    /// second request was promised 100 ms, so the lock must still be held at 50 ms.
-    #[test]
-    fn undelivered_grant_does_not_shorten_the_lease_of_a_reentry() {
-        let reentrant = |request, ttl, wait_kind| Params {
-            mode: Mode::Exclusive { reentrant: true },
-            request,
-            ttl,
-            ..params("b", wait_kind)
-        };
-        let mut server = Server::default();
-        assert_eq!(
-            server.ask(1, &params("a", WaitKind::No), at(0)),
-            Reply::Granted
-        );
-        let lost = reentrant(Some(1), 10, WaitKind::Keep(5, Some(50)));
-        assert_eq!(server.ask(2, &lost, at(0)), Reply::Waits);
-        let told = reentrant(None, 100, WaitKind::Block(None));
-        assert_eq!(server.ask(3, &told, at(0)), Reply::Waits);
-        assert_eq!(server.release(0, "a", at(1)), Done::Yes);
-        assert_eq!(
-            server.told(),
-            [Delivered::Granted(2), Delivered::Granted(3)]
-        );
-        let lost = server.inbox.borrow_mut().grants.remove(0);
-        assert!(server.engine.delivered(lost, || true));
-        server.run(at(1));
-        server.keys.expire(UnixMillis(1_000_050));
-        assert_eq!(
-            server.ask(4, &params("c", WaitKind::No), at(50)),
-            Reply::Busy
-        );
-    }
-
-    /// A grant whose reply was lost is not undone if the client gets it by retrying first.
-    ///
-    /// Forty readers are granted a shared lock, and all replies are lost. That is more than the engine undoes in one
-    /// batch, so reader "1" still has its share when it retries, and must keep it. Reader "2" does not retry, and must
-    /// lose its share.
-    #[test]
-    fn undelivered_grant_is_kept_once_a_retry_has_received_it() {
-        let mut server = Server::default();
-        server.engine.limits.total = 100;
-        server.engine.limits.per_lock = 100;
-        assert_eq!(
-            server.ask(0, &params("a", WaitKind::No), at(0)),
-            Reply::Granted
-        );
-        let readers = (1..=40).map(|id: u32| Params {
-            mode: Mode::SHARED,
-            request: Some(1),
-            ..params(id.to_string().leak(), WaitKind::Block(None))
-        });
-        let readers: Vec<Params> = readers.collect();
-        for (id, reader) in (1..).zip(&readers) {
-            assert_eq!(server.ask(id, reader, at(0)), Reply::Waits);
-        }
-        assert_eq!(server.release(0, "a", at(1)), Done::Yes);
-        assert!(server.engine.run_timers(&mut server.keys, at(1)));
-        let grants = mem::take(&mut server.inbox.borrow_mut().grants);
-        assert_eq!(grants.len(), readers.len());
-        for grant in grants {
-            server.engine.delivered(grant, || true);
-        }
-        assert_eq!(server.ask(50, &readers[0], at(1)), Reply::Granted);
-        server.run(at(1));
-        assert_eq!(server.release(0, "2", at(1)), Done::NotYours);
-        assert_eq!(server.release(0, "1", at(1)), Done::Yes);
-    }
-
-    #[test]
-    fn nothing_is_granted_while_the_server_refuses_writes() {
-        let mut server = Server::default();
-        assert_eq!(
-            server.ask(1, &params("a", WaitKind::No), at(0)),
-            Reply::Granted
-        );
-        assert_eq!(
-            server.ask(2, &params("b", WaitKind::Block(None)), at(0)),
-            Reply::Waits
-        );
-        server.keys.refuses_writes = true;
-        server.keys.expire(UnixMillis(1_000_011));
-        assert!(!server.engine.run_timers(&mut server.keys, at(11)));
-        assert!(server.keys.keys.is_empty());
-        server.keys.refuses_writes = false;
-        assert!(server.engine.run_timers(&mut server.keys, at(12)));
-        assert_eq!(server.told(), [Delivered::Granted(2)]);
-    }
-
-    /// Creates a server with 101 contended locks. The lease of the last one expires first.
-    fn with_many_queues() -> Server {
-        let mut server = Server::default();
-        server.engine.limits.total = 1_000;
-        server.engine.limits.blocked = 1_000;
-        server.engine.limits.per_user = 1_000;
-        for lock in 0..=100 {
-            let of = |owner, wait_kind| Params {
-                locks: vec![lock],
-                ttl: if lock == 100 { 10 } else { 1_000 },
-                ..params(owner, wait_kind)
-            };
-            let id = u32::from(lock);
-            assert_eq!(
-                server.ask(id, &of("a", WaitKind::No), at(0)),
-                Reply::Granted
-            );
-            let waiting = of("b", WaitKind::Block(None));
-            assert_eq!(server.ask(id, &waiting, at(0)), Reply::Waits);
-        }
-        server
-    }
-
-    /// Enough timer runs to check each of the 101 locks once.
-    const TURNS: usize = 101_usize.div_ceil(SLICE) + 1;
-
-    #[test]
-    fn constantly_changing_locks_do_not_starve_the_waiter_of_another_lock() {
-        let mut server = with_many_queues();
-        server.keys.expire(UnixMillis(1_000_011));
-        for _ in 0..TURNS {
-            (0..100).for_each(|lock| server.mark(lock, false));
-            assert!(server.engine.run_timers(&mut server.keys, at(11)));
-        }
-        assert_eq!(server.told(), [Delivered::Granted(100)]);
-    }
-
-    #[test]
-    fn repeated_rechecks_of_all_locks_do_not_starve_a_waiter() {
-        let mut server = with_many_queues();
-        server.keys.delete(Lock { db: 0, key: &[100] });
-        for _ in 0..TURNS {
-            server.engine.waits.mark_all();
-            assert!(server.engine.run_timers(&mut server.keys, at(1)));
-        }
-        assert_eq!(server.told(), [Delivered::Granted(100)]);
-    }
-
-    /// Renews a lock of owner "a" with `WATCHDOG`, on connection `id`.
-    fn watch(server: &mut Server, id: u32, lock: u8, ttl: i64) -> Result<Done, Refusal> {
-        let lease = crate::engine::Lease {
-            owner: owner("a"),
-            ttl: Ttl::from_millis(ttl).expect("in range"),
-            token: None,
-            watch: true,
-        };
-        let caller = TestCaller {
-            id,
-            inbox: &server.inbox,
-        };
-        let lock = Lock {
-            db: 0,
-            key: &[lock],
-        };
-        let (engine, keys) = (&mut server.engine, &mut server.keys);
-        engine.renew(keys, lock, &lease, at(0), &caller)
-    }
-
-    /// At most 100 connections can ask the watchdog to renew the same hold. A release removes all of those watches at
-    /// once, so without a limit it could block the server.
-    #[test]
-    fn watchdog_refuses_more_than_100_connections_for_one_hold() {
-        let mut server = Server::default();
-        server.engine.watches.limits = WatchLimits {
-            per_client: 1,
-            per_user: 1_000,
-            renewals_per_user: 100_000,
-            min_ttl_ms: 1,
-            max_hold_ms: 10_000,
-        };
-        assert_eq!(
-            server.ask(0, &params("a", WaitKind::No), at(0)),
-            Reply::Granted
-        );
-        let lock = params("a", WaitKind::No).locks[0];
-        for id in 0..100 {
-            assert_eq!(watch(&mut server, id, lock, 1_000), Ok(Done::Yes));
-        }
-        let more = watch(&mut server, 100, lock, 1_000);
-        assert_eq!(more, Err(Refusal::TooManyWatchers));
-        assert_eq!(watch(&mut server, 99, lock, 1_000), Ok(Done::Yes));
-    }
-
-    /// Cleaning up closed connections with many watches must not delay other renewals.
-    #[test]
-    fn watchdog_renews_while_closed_connections_are_cleaned_up() {
-        let mut server = Server::default();
-        server.engine.watches.limits = WatchLimits {
-            per_client: 100,
-            per_user: 10_000,
-            renewals_per_user: 100_000,
-            min_ttl_ms: 1,
-            max_hold_ms: 10_000,
-        };
-        for lock in 0..=100 {
-            let params = Params {
-                locks: vec![lock],
-                ..params("a", WaitKind::No)
-            };
-            assert_eq!(server.ask(0, &params, at(0)), Reply::Granted);
-        }
-        assert_eq!(watch(&mut server, 0, 100, 30), Ok(Done::Yes));
-        for id in 1..10 {
-            (0..100)
-                .for_each(|lock| assert_eq!(watch(&mut server, id, lock, 1_000), Ok(Done::Yes)));
-            server.engine.watches.client_gone(ClientId(id.into()), 0);
-            assert!(server.engine.run_timers(&mut server.keys, at(10)));
-        }
-        assert!(server.engine.watches.has_gone());
-        assert_eq!(server.engine.stats.watchdog_renewals, 1);
-    }
-
-    /// Demotion removes all waiters, so they do not count against the limits after a later promotion.
-    #[test]
-    fn demotion_removes_all_waiters() {
-        let mut server = Server::default();
-        server.engine.limits.per_user = 2;
-        assert_eq!(
-            server.ask(1, &params("a", WaitKind::No), at(0)),
-            Reply::Granted
-        );
-        let kept = Params {
-            request: Some(1),
-            ..params("b", WaitKind::Keep(50, None))
-        };
-        for _ in 0..2 {
-            assert_eq!(server.ask(2, &kept, at(0)), Reply::Queued);
-            let blocked = params("c", WaitKind::Block(None));
-            assert_eq!(server.ask(3, &blocked, at(0)), Reply::Waits);
-            assert_eq!(server.ask(4, &blocked, at(0)), Reply::QueueFull);
-            server.engine.demote();
-            let refused = mem::take(&mut server.inbox.borrow_mut().refused);
-            assert_eq!(refused, [(3, Refusal::Demoted)]);
-            assert!(server.engine.waits.is_empty());
-            server.run(at(0));
-            assert_eq!(mem::take(&mut server.keys.published).len(), 1);
-        }
-    }
-
-    /// `is_behind` stays true until all due watchdog renewals are done, even if they take several timer runs.
-    #[test]
-    fn is_behind_stays_true_until_all_due_renewals_are_done() {
-        let mut server = Server::default();
-        server.engine.watches.limits = WatchLimits {
-            per_client: 100,
-            per_user: 100,
-            renewals_per_user: 100_000,
-            min_ttl_ms: 1,
-            max_hold_ms: 1_000,
-        };
-        server.watches = true;
-        for lock in 0..100 {
-            let params = Params {
-                locks: vec![lock],
-                ..params("a", WaitKind::No)
-            };
-            assert_eq!(server.ask(1, &params, at(0)), Reply::Granted);
-        }
-        assert!(!server.engine.is_behind(at(2)));
-        while server.engine.is_behind(at(5)) {
-            assert!(server.engine.run_timers(&mut server.keys, at(5)));
-        }
-        assert_eq!(server.engine.stats.watchdog_renewals, 100);
-    }
-
-    /// `lock.max-watches-per-user` is checked again when a waiter is granted its lock.
-    ///
-    /// A user with a limit of two watches waits for three locks with `WATCHDOG`. All three requests pass the check on
-    /// arrival, because the user has no watches yet. When the locks are released, the third request must be refused.
-    #[test]
-    fn hand_over_refuses_a_waiter_over_max_watches_per_user() {
-        let mut server = Server::default();
-        server.engine.watches.limits = WatchLimits {
-            per_client: 10,
-            per_user: 2,
-            renewals_per_user: 100_000,
-            min_ttl_ms: 1,
-            max_hold_ms: 1_000,
-        };
-        for lock in 0..3 {
-            let of = |owner, wait_kind| Params {
-                locks: vec![lock],
-                ..params(owner, wait_kind)
-            };
-            let id = u32::from(lock);
-            assert_eq!(
-                server.ask(id, &of("a", WaitKind::No), at(0)),
-                Reply::Granted
-            );
-            server.watches = true;
-            let waiting = of("b", WaitKind::Block(None));
-            assert_eq!(server.ask(id, &waiting, at(0)), Reply::Waits);
-            server.watches = false;
-        }
-        for lock in 0..3 {
-            assert_eq!(server.release(lock, "a", at(1)), Done::Yes);
-        }
-        assert_eq!(
-            server.told(),
-            [Delivered::Granted(0), Delivered::Granted(1)]
-        );
-        let refusal = Refusal::TooManyWatches("lock.max-watches-per-user");
-        assert_eq!(server.inbox.borrow().refused, [(2, refusal)]);
-    }
-
-    /// When too many clients are blocked, a request with `QUEUE` and `BLOCK` is queued without blocking its client.
-    /// That leaves connections available for holders to release their locks.
-    #[test]
-    fn request_is_queued_without_blocking_when_too_many_clients_are_blocked() {
-        let mut server = Server::default();
-        server.engine.limits.blocked = 1;
-        assert_eq!(
-            server.ask(1, &params("a", WaitKind::No), at(0)),
-            Reply::Granted
-        );
-        let kept = |owner| Params {
-            request: Some(1),
-            ..params(owner, WaitKind::Keep(20, Some(10)))
-        };
-        assert_eq!(server.ask(2, &kept("b"), at(0)), Reply::Waits);
-        assert_eq!(server.ask(3, &kept("c"), at(0)), Reply::Queued);
-        assert_eq!(server.ask(4, &kept("c"), at(0)), Reply::Queued);
-        server.run(at(10));
-        assert_eq!(server.told(), [Delivered::Queued(2)]);
-        assert_eq!(server.ask(5, &kept("c"), at(10)), Reply::Waits);
-    }
-
-    /// Releasing 100 locks in one command serves only the first `SLICE` waiters at once. The timer serves the rest.
-    #[test]
-    fn release_of_many_locks_hands_them_over_in_batches() {
-        const COUNT: u8 = 100;
-        for readers in [1, 3] {
-            let mut server = Server::default();
-            server.engine.limits.total = 1_000;
-            server.engine.limits.blocked = 1_000;
-            server.engine.limits.per_user = 1_000;
-            for lock in 0..COUNT {
-                let of = |owner, mode, wait_kind| Params {
-                    locks: vec![lock],
-                    mode,
-                    ..params(owner, wait_kind)
-                };
-                let exclusive = of("a", Mode::Exclusive { reentrant: false }, WaitKind::No);
-                assert_eq!(server.ask(0, &exclusive, at(0)), Reply::Granted);
-                for (number, owner) in OWNERS.into_iter().enumerate().skip(1).take(readers) {
-                    let id = u32::from(lock) * 5 + u32::try_from(number).expect("in range");
-                    let shared = of(owner, Mode::SHARED, WaitKind::Block(None));
-                    assert_eq!(server.ask(id, &shared, at(0)), Reply::Waits);
-                }
-            }
-            let keys: Vec<[u8; 1]> = (0..COUNT).map(|lock| [lock]).collect();
-            let locks: Vec<Lock<'_>> = keys.iter().map(|key| Lock { db: 0, key }).collect();
-            let (engine, keys) = (&mut server.engine, &mut server.keys);
-            let done = engine.release_all(keys, &locks, owner("a"), at(1));
-            assert_eq!(done, Ok(vec![Done::Yes; locks.len()]));
-            assert_eq!(server.told().len(), SLICE);
-            server.run(at(1));
-            assert_eq!(server.told().len(), locks.len() * readers - SLICE);
-        }
-    }
-
-    /// One owner can queue at most 100 re-entrant requests for a lock, and other owners can still queue after that. An
-    /// owner's re-entrant requests are all granted at once, so without a limit they could block the server.
-    #[test]
-    fn owner_can_queue_at_most_100_requests_for_one_lock() {
-        let mut server = Server::default();
-        server.engine.limits = Limits {
-            total: 1_000,
-            per_lock: 1_000,
-            per_user: 1_000,
-            per_client: 1_000,
-            blocked: 1_000,
-        };
-        assert_eq!(
-            server.ask(0, &params("a", WaitKind::No), at(0)),
-            Reply::Granted
-        );
-        let reentrant = Params {
-            mode: Mode::Exclusive { reentrant: true },
-            ..params("b", WaitKind::Block(None))
-        };
-        let waits = (1..=200).take_while(|id| server.ask(*id, &reentrant, at(0)) == Reply::Waits);
-        assert_eq!(waits.count(), 100);
-        let other = params("c", WaitKind::Block(None));
-        assert_eq!(server.ask(201, &other, at(0)), Reply::Waits);
-    }
-
-    /// A server without limits on waiters or watches.
-    fn roomy() -> Server {
-        let mut server = Server::default();
-        server.engine.limits = Limits {
-            total: 1_000,
-            per_lock: 1_000,
-            per_user: 1_000,
-            per_client: 1_000,
-            blocked: 1_000,
-        };
-        server
-    }
-
-    /// A request of `owner` for `permits` of a million.
-    fn of_a_million(owner: &'static str, permits: u64, wait_kind: WaitKind) -> Params {
-        Params {
-            mode: semaphore(1_000_000, permits),
-            ..params(owner, wait_kind)
-        }
-    }
-
-    #[test]
-    fn waiters_for_1000_permits_each_are_granted_in_separate_batches() {
-        let mut server = roomy();
-        assert_eq!(
-            server.ask(0, &params("a", WaitKind::No), at(0)),
-            Reply::Granted
-        );
-        for (id, owner) in (1..).zip(["b", "c", "d"]) {
-            let large = of_a_million(owner, 1_000, WaitKind::Block(None));
-            assert_eq!(server.ask(id, &large, at(0)), Reply::Waits);
-        }
-        assert_eq!(server.release(0, "a", at(1)), Done::Yes);
-        assert_eq!(server.told(), [Delivered::Granted(1)]);
-        server.run(at(1));
-        assert_eq!(server.told(), [2, 3].map(Delivered::Granted));
-    }
-
-    #[test]
-    fn watchdog_renews_one_holder_per_timer_run_if_each_has_1000_permits() {
-        let mut server = roomy();
-        server.watches = true;
-        server.engine.watches.limits = WatchLimits {
-            per_client: 1,
-            per_user: 100,
-            renewals_per_user: 100_000,
-            min_ttl_ms: 1,
-            max_hold_ms: 10_000,
-        };
-        for (id, owner) in (0..).zip(OWNERS) {
-            let large = Params {
-                ttl: 3_000,
-                ..of_a_million(owner, 1_000, WaitKind::No)
-            };
-            assert_eq!(server.ask(id, &large, at(0)), Reply::Granted);
-        }
-        server.engine.run_timers(&mut server.keys, at(2_000));
-        assert_eq!(server.engine.stats.watchdog_renewals, 1);
-        server.run(at(2_000));
-        assert_eq!(server.engine.stats.watchdog_renewals, 5);
-    }
-
-    /// A share of 1,000 permits that is renewed once a second costs about 200 renewals, so the limit admits only one.
-    #[test]
-    fn permits_granted_to_a_waiter_count_against_max_renewals_per_user() {
-        let mut server = roomy();
-        server.engine.watches.limits = WatchLimits {
-            per_client: 1,
-            per_user: 100,
-            renewals_per_user: 300,
-            min_ttl_ms: 1,
-            max_hold_ms: 10_000,
-        };
-        assert_eq!(
-            server.ask(0, &params("a", WaitKind::No), at(0)),
-            Reply::Granted
-        );
-        server.watches = true;
-        for (id, owner) in [(1, "b"), (2, "c")] {
-            let large = Params {
-                ttl: 3_000,
-                ..of_a_million(owner, 1_000, WaitKind::Block(None))
-            };
-            assert_eq!(server.ask(id, &large, at(0)), Reply::Waits);
-        }
-        assert_eq!(server.release(0, "a", at(1)), Done::Yes);
-        server.run(at(1));
-        assert_eq!(server.told(), [Delivered::Granted(1)]);
-        let refusal = Refusal::TooManyWatches("lock.max-renewals-per-user");
-        assert_eq!(server.inbox.borrow().refused, [(2, refusal)]);
-    }
-
-    #[test]
-    fn server_out_of_memory_grants_a_waiter_one_permit_but_not_several() {
-        let mut server = roomy();
-        assert_eq!(
-            server.ask(0, &params("a", WaitKind::No), at(0)),
-            Reply::Granted
-        );
-        for (id, owner, permits) in [(1, "b", 2), (2, "c", 1)] {
-            let waiter = of_a_million(owner, permits, WaitKind::Block(None));
-            assert_eq!(server.ask(id, &waiter, at(0)), Reply::Waits);
-        }
-        server.keys.is_out_of_memory = true;
-        assert_eq!(server.release(0, "a", at(1)), Done::Yes);
-        assert_eq!(server.told(), [Delivered::Granted(2)]);
-        assert_eq!(server.inbox.borrow().refused, [(1, Refusal::OutOfMemory)]);
-    }
-
-    /// A release lets 600 waiting readers in. They are granted in several batches, and in order of arrival.
-    #[test]
-    fn many_waiting_readers_are_granted_in_batches_and_in_order() {
-        let mut server = Server::default();
-        server.engine.limits = Limits {
-            total: 1_000,
-            per_lock: 1_000,
-            ..LIMITS
-        };
-        server.engine.limits.blocked = 1_000;
-        server.engine.limits.per_user = 1_000;
-        assert_eq!(
-            server.ask(0, &params("a", WaitKind::No), at(0)),
-            Reply::Granted
-        );
-        let names: Vec<String> = (0..600).map(|number| format!("reader {number}")).collect();
-        for (id, name) in (1..).zip(&names) {
-            let params = Params {
-                owner: name.clone().leak(),
-                mode: Mode::SHARED,
-                ..params("", WaitKind::Block(None))
-            };
-            assert_eq!(server.ask(id, &params, at(0)), Reply::Waits);
-        }
-        assert_eq!(server.release(0, "a", at(1)), Done::Yes);
-        let first = server.told();
-        assert!(!first.is_empty() && first.len() <= SLICE);
-        server.run(at(1));
-        let all: Vec<Delivered> = first.into_iter().chain(server.told()).collect();
-        assert_eq!(all, (1..=600).map(Delivered::Granted).collect::<Vec<_>>());
-    }
-}
+mod tests;
