@@ -9,7 +9,7 @@ pub enum Error {
     /// text below.
     #[error("ERR wrong number of arguments")]
     WrongArity,
-    #[error("ERR {0} is not an integer or out of range{unit}", unit = unit_of(.0))]
+    #[error("ERR {0} is not an integer or out of range{unit}{place}", unit = unit_of(.0), place = place_of(.0))]
     NotAnInteger(&'static str),
     #[error("ERR {0} must be positive{unit}", unit = unit_of(.0))]
     NotPositive(&'static str),
@@ -52,6 +52,15 @@ pub enum Error {
 fn unit_of(argument: &str) -> &'static str {
     match argument {
         "ttl" | "timeout" | "QUEUE" => "; give it in milliseconds",
+        _ => "",
+    }
+}
+
+/// Returns the hint on where `argument` belongs, or an empty string. A TTL that is not a number is often an owner in the
+/// wrong place, or an option of `SET` such as `NX` or `PX`. Every command takes its TTL after the owner.
+fn place_of(argument: &str) -> &'static str {
+    match argument {
+        "ttl" => ", as a plain number right after the owner",
         _ => "",
     }
 }

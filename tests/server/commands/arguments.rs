@@ -251,9 +251,22 @@ on_every_server! {
         ]));
     }
 
+    fn ttl_in_the_wrong_place_gets_an_error_that_says_where_it_belongs(flavour) {
+        let server = Server::start(flavour);
+        let error = "ERR ttl is not an integer or out of range; give it in milliseconds, as a plain number right after \
+                     the owner";
+        for command in ["ACQUIRE k", "RACQUIRE k", "RENEW k", "MACQUIRE 1 k", "MRENEW 1 k", "QACQUIRE k", "QRENEW k"] {
+            for rest in ["30000 alice", "alice NX PX 30000", "alice PX 30000"] {
+                let request = format!("LOCK.{command} {rest}");
+                assert_eq!(server.call(&*request), Reply::Error(error.to_owned()), "{request}");
+            }
+        }
+        assert!(server.call("LOCK.ACQUIRE k alice 30000").as_int() > 0);
+    }
+
     fn ttl_that_is_not_a_positive_integer_is_refused(flavour) {
         let server = Server::start(flavour);
-        let no_integer = "ttl is not an integer or out of range; give it in milliseconds";
+        let no_integer = "ttl is not an integer or out of range; give it in milliseconds, as a plain number right after the owner";
         play(&server, rows_for("100000", &[
             (b"0", "ttl must be positive; give it in milliseconds"),
             (b"-1", "ttl must be positive; give it in milliseconds"),
@@ -451,7 +464,7 @@ on_every_server! {
         let mut witness = server.witness();
         let bad = [
             ("LOCK.ACQUIRE free owner 0", "ERR ttl must be positive; give it in milliseconds"),
-            ("LOCK.RACQUIRE free owner 1.5", "ERR ttl is not an integer or out of range; give it in milliseconds"),
+            ("LOCK.RACQUIRE free owner 1.5", "ERR ttl is not an integer or out of range; give it in milliseconds, as a plain number right after the owner"),
             ("LOCK.RELEASE held owner TOKEN", "ERR option TOKEN needs a value"),
             ("LOCK.RENEW held owner 5 NOPE", "ERR unknown option 'NOPE'"),
         ];

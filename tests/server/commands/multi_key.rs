@@ -247,7 +247,7 @@ on_every_server! {
             }
         }
         let arity = |name: &str| format!("ERR wrong number of arguments for 'LOCK.{name}' command");
-        let ttl = "ERR ttl is not an integer or out of range; give it in milliseconds";
+        let ttl = "ERR ttl is not an integer or out of range; give it in milliseconds, as a plain number right after the owner";
         for (command, error) in [
             ("MACQUIRE 2 {x}held {x}free o", arity("MACQUIRE")),
             ("MRENEW 2 {x}held {x}free o", arity("MRENEW")),

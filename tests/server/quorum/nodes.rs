@@ -870,7 +870,8 @@ on_every_server! {
         let node = node(flavour);
         let mut witness = node.witness();
         let unit = |name: &str| if name == "ttl" { "; give it in milliseconds" } else { "" };
-        let no_integer = |name: &str| format!("ERR {name} is not an integer or out of range{}", unit(name));
+        let position = |name: &str| if name == "ttl" { ", as a plain number right after the owner" } else { "" };
+        let no_integer = |name: &str| format!("ERR {name} is not an integer or out of range{}{}", unit(name), position(name));
         let positive = |name: &str| format!("ERR {name} must be positive{}", unit(name));
         let negative = |name: &str| format!("ERR {name} is negative");
         let commands = [
