@@ -25,6 +25,7 @@ use super::wire;
 pub struct ServerBuilder {
     flavour: Flavour,
     settings: Vec<(String, String)>,
+    arguments: Vec<String>,
     /// The lock module's load arguments, or `None` to start without it.
     module: Option<Vec<String>>,
     has_coordinator: bool,
@@ -41,6 +42,7 @@ impl ServerBuilder {
         let mut builder = Self {
             flavour,
             settings: Vec::new(),
+            arguments: vec!["server.conf".to_owned()],
             module: None,
             has_coordinator: true,
             dir: None,
@@ -79,6 +81,12 @@ impl ServerBuilder {
     pub fn config(mut self, name: &str, value: &str) -> Self {
         self.settings.retain(|(other, _)| other != name);
         self.settings.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
+    /// Replaces the server's command line, which is `server.conf` by default. That file has the server's port.
+    pub fn command_line(mut self, words: &[&str]) -> Self {
+        self.arguments = words.iter().map(|word| (*word).to_owned()).collect();
         self
     }
 
@@ -240,6 +248,7 @@ impl ServerBuilder {
         let home = Home {
             flavour: self.flavour,
             port,
+            arguments: self.arguments.clone(),
             overwrites_freed: self.overwrites_freed,
             clock: self.clock.clone(),
             resolver: self.resolver.clone(),

@@ -51,7 +51,8 @@ impl Server {
         self.load_source("search", include_str!("search.c"));
     }
 
-    fn load_source(&self, name: &str, source: &str) {
+    /// Compiles a module from its C source, and loads it.
+    pub fn load_source(&self, name: &str, source: &str) {
         let library = preload::build(self.dir(), name, source);
         let path = library.to_str().expect("a path of text");
         assert_eq!(self.call(("MODULE", "LOAD", path)), "OK");

@@ -58,7 +58,7 @@ impl Process {
         }
         // Capture stdout instead of setting `logfile`, to include messages from before the configuration is read.
         let child = command
-            .arg("server.conf")
+            .args(&home.arguments)
             .current_dir(dir)
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("a log file"))

@@ -59,6 +59,7 @@ pub(super) enum Role {
 pub(super) struct Home {
     pub(super) flavour: Flavour,
     pub(super) port: u16,
+    pub(super) arguments: Vec<String>,
     pub(super) role: Role,
     pub(super) overwrites_freed: bool,
     /// Whether the harness adds a replica to detect unreplicated writes. See [`Follower`].

@@ -28,6 +28,7 @@ impl SetClock {
             file: Arc::new(file),
         };
         clock.set_ahead(0);
+        clock.set_server_monotonic_ahead(0);
         clock
     }
 
@@ -35,6 +36,14 @@ impl SetClock {
     pub fn set_ahead(&self, ms: i64) {
         let nanos = ms * 1_000_000;
         let written = self.file.write_all_at(&nanos.to_ne_bytes(), 0);
+        written.expect("a clock to set");
+    }
+
+    /// Sets the offset of the server's own monotonic clock, in milliseconds. Modules that ask the system are not
+    /// affected. Nor is a server that counts processor ticks, such as Valkey 9.1.
+    pub fn set_server_monotonic_ahead(&self, ms: i64) {
+        let nanos = ms * 1_000_000;
+        let written = self.file.write_all_at(&nanos.to_ne_bytes(), 8);
         written.expect("a clock to set");
     }
 
