@@ -3,7 +3,7 @@
 use super::shard::Shard;
 use crate::connect::Address;
 use crate::deployment::wait_for;
-use crate::failure::{Failure, Result};
+use crate::failure::{Failure, Result, status};
 
 pub(super) fn promote(shard: &mut Shard, address: Address) -> Result<Address> {
     let old = &mut shard.old;
@@ -48,11 +48,28 @@ pub(super) fn abort(shard: &mut Shard) -> String {
     }
 }
 
-pub(super) fn promote_in_cluster(shard: &mut Shard, address: Address) -> Result<Address> {
+pub(super) fn promote_in_cluster(
+    shard: &mut Shard,
+    address: Address,
+    is_repeatable: bool,
+) -> Result<Address> {
     let mut new = shard.server_at(&address);
     new.call(("CLUSTER", "FAILOVER"))?;
-    wait_for("CLUSTER FAILOVER to swap the roles", shard.timeout, || {
+    let swapped = wait_for("CLUSTER FAILOVER to swap the roles", shard.timeout, || {
         Ok((new.info()?.is_primary() && !shard.old.info()?.is_primary()).then_some(()))
-    })?;
-    Ok(address)
+    });
+    match swapped {
+        Ok(()) => Ok(address),
+        // On Redis, the primaries wait twice `cluster-node-timeout` before they vote to replace the same primary again.
+        // A replica that got no votes waits four times `cluster-node-timeout` before it asks again.
+        Err(timeout) if is_repeatable && timeout.status == status::FAILED => {
+            Err(Failure::failed(format!(
+                "{timeout}. A cluster refuses to replace the same primary twice within a short time. If {} is still \
+                 the primary, wait four times cluster-node-timeout (a minute by default) and repeat the command. If \
+                 it times out again, see the log of {address}",
+                shard.old.node
+            )))
+        }
+        Err(failure) => Err(failure),
+    }
 }

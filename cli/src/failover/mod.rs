@@ -6,6 +6,7 @@
 
 mod before_stop;
 mod checks;
+mod clocks;
 mod direct;
 mod gather;
 mod login;

@@ -5,7 +5,7 @@ use super::checks::Checks;
 use super::options::{Options, SENTINEL_CHOOSES};
 use super::sentinel::{self, Method, Sentinel};
 use super::shard::{Shard, announce};
-use super::{direct, gather, login, proof, saving, slots};
+use super::{clocks, direct, gather, login, proof, saving, slots};
 use crate::connect::{Address, Target};
 use crate::deployment::discovery::{self, Group, Supervisor};
 use crate::deployment::rights::{self, CLUSTER_FAILOVER, FAILOVER, REPLICAOF};
@@ -25,6 +25,8 @@ pub(super) struct Checked {
     plan: Plan,
     candidates: Vec<Address>,
     saves_roles: bool,
+    /// Whether an operator can repeat the command after a failure. That is not so in a stop hook.
+    is_repeatable: bool,
 }
 
 impl Checked {
@@ -65,8 +67,17 @@ pub(super) fn check(target: &Target, options: &Options) -> Result<Checked> {
 
     let (plan, candidates) = plan(group.supervisor, options, &mut shard, &mut checks)?;
     login::check(&mut shard, &candidates, &mut checks)?;
-    if !options.accept_quiet_time && !options.without_module {
-        proof::check(&mut shard, &candidates, is_cluster, &mut checks)?;
+    let without_proof = if options.accept_quiet_time || options.without_module {
+        candidates.clone()
+    } else {
+        proof::check(&mut shard, &candidates, is_cluster, &mut checks)?
+    };
+    // A successor without the module keeps no locks, and a stop hook has no operator who could act on the warning.
+    if !options.without_module && !options.before_stop {
+        for address in &without_proof {
+            let mut new = shard.server_at(address);
+            clocks::warn_of_skew(&mut shard.old, &mut new, &mut checks);
+        }
     }
     // Sentinel runs CONFIG REWRITE even with `--no-rewrite`.
     if saves_roles || matches!(plan, Plan::Sentinel(..)) {
@@ -85,6 +96,7 @@ pub(super) fn check(target: &Target, options: &Options) -> Result<Checked> {
         plan,
         candidates,
         saves_roles,
+        is_repeatable: !options.before_stop,
     })
 }
 
@@ -93,6 +105,7 @@ pub(super) fn carry_out(checked: Checked) -> Result<()> {
         mut shard,
         mut plan,
         saves_roles,
+        is_repeatable,
         ..
     } = checked;
     // Block signals, since stopping halfway could leave writes paused or roles unsaved. Every step has a timeout, so
@@ -103,7 +116,7 @@ pub(super) fn carry_out(checked: Checked) -> Result<()> {
     }
     let address = match &mut plan {
         Plan::Sentinel(sentinel, method) => sentinel::promote(&mut shard, sentinel, *method)?,
-        Plan::Cluster(new) => direct::promote_in_cluster(&mut shard, new.clone())?,
+        Plan::Cluster(new) => direct::promote_in_cluster(&mut shard, new.clone(), is_repeatable)?,
         Plan::Plain(new) => {
             direct::promote(&mut shard, new.clone()).inspect_err(|_| shard.report_quiet_time())?
         }

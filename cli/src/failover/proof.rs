@@ -2,10 +2,11 @@
 //! that pause when it gets the old primary's proof that no lock is missing (`LOCK.QUIET PROOF`).
 
 use super::checks::Checks;
+use super::clocks;
 use super::shard::{Shard, announce};
 use crate::connect::Address;
 use crate::deployment::rights::{self, Probe};
-use crate::deployment::{Clock, Server, wait_for};
+use crate::deployment::{Server, wait_for};
 use crate::failure::{Failure, Result, status};
 use crate::reply::{bytes, error, text_field};
 use crate::text::duration;
@@ -18,15 +19,19 @@ const TAKE: Probe = Probe::new("lock.quiet", &["LOCK.QUIET", "END", "PROOF", "-"
 
 /// Refuses the failover if it finds an obstacle to `LOCK.QUIET PROOF` for one of `candidates`. Without that proof, the
 /// promoted replica would pause grants for its whole quiet time.
+///
+/// Returns the candidates that need no proof, and so were not checked.
 pub(super) fn check(
     shard: &mut Shard,
     candidates: &[Address],
     is_cluster: bool,
     checks: &mut Checks,
-) -> Result<()> {
+) -> Result<Vec<Address>> {
+    let mut unchecked = Vec::new();
     for address in candidates {
         let mut new = shard.server_at(address);
         if starts_without_quiet_time(&mut new)? {
+            unchecked.push(address.clone());
             continue;
         }
         if let Some(obstacle) = obstacle(&mut shard.old, &mut new, is_cluster)? {
@@ -39,7 +44,7 @@ pub(super) fn check(
             ));
         }
     }
-    Ok(())
+    Ok(unchecked)
 }
 
 /// Whether `candidate` needs no proof. `LOCK.DOCTOR SETTINGS` also answers where `CONFIG` is disabled.
@@ -77,15 +82,7 @@ fn obstacle(old: &mut Server, new: &mut Server, is_cluster: bool) -> Result<Opti
             old.node
         ))));
     }
-    let clocks = Clock::read(old).zip(Clock::read(new));
-    Ok(clocks.and_then(|(one, other)| one.skew(other)).map(|ms| {
-        Failure::failed(format!(
-            "the clocks of {} and {} are {} apart: synchronise them",
-            old.node,
-            new.node,
-            duration(ms)
-        ))
-    }))
+    Ok(clocks::skew(old, new).map(|skew| Failure::failed(format!("{skew}: synchronise them"))))
 }
 
 /// Ends the new primary's pause in grants (the quiet time) by passing it the old primary's `LOCK.QUIET PROOF`. Fails

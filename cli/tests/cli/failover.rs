@@ -4,7 +4,9 @@
 use crate::support::{Expect, add_documented_user, login, redis_lock, redis_lock_at};
 use std::fs;
 use std::process::Command;
-use testkit::{Flavour, Server, SetClock, address, cli, on_servers, wait_until};
+use std::thread;
+use std::time::Duration;
+use testkit::{Cluster, Flavour, MASTERS, Server, SetClock, address, cli, on_servers, wait_until};
 
 /// Starts a primary and two replicas. Their `lock.max-ttl` is so high that the pause in grants after a failover (the
 /// quiet time) would outlast the test, unless it is ended early.
@@ -248,6 +250,22 @@ on_servers! {
         assert!(redis_lock(&old, "doctor").exits(1).0.contains("Synchronise the clocks"));
     }
 
+    fn failover_at_best_effort_warns_if_clocks_differ_and_goes_on(flavour) needs(replicaof, own_config) {
+        let clock = SetClock::new();
+        let old = Server::build(flavour).without_follower().start();
+        let new = Server::build(flavour).clock(&clock).replica_of(&old).start();
+        wait_until("an online replica", || old.info("replication")["slave0"].contains("online"));
+        let (_, warnings) = redis_lock(&old, "failover --dry-run").exits(0);
+        assert!(!warnings.contains("clock"), "{warnings}");
+
+        let warning = format!("WARNING: the clocks of {} and {} are ", address(&old), address(&new));
+        for (ahead_ms, options) in [(-30_000, "--dry-run"), (30_000, "--dry-run --accept-quiet-time"), (30_000, "")] {
+            clock.set_ahead(ahead_ms);
+            redis_lock(&old, &format!("failover {options}")).fails(0, &warning);
+        }
+        assert_eq!(new.info("replication")["role"], "master");
+    }
+
     fn a_failed_failover_reports_the_quiet_time_that_it_caused(flavour) needs(replicaof, own_config) {
         let servers = protected(flavour);
         hide_logins(&servers);
@@ -263,5 +281,37 @@ on_servers! {
         fail_over(&servers, "--timeout 2s").fails(1, "its log");
         wait_until("writes on the old primary", || old.call("SET a 1") == "OK");
         assert_eq!(new.info("replication")["role"], "slave");
+    }
+}
+
+on_servers! {
+    [redis_7_0]
+
+    fn cluster_failover_that_times_out_succeeds_after_the_advised_wait(flavour) needs(own_config) {
+        // Valkey votes for a manual failover at any time.
+        if !flavour.is_redis() {
+            return;
+        }
+        let mut cluster = Cluster::start(flavour);
+        for _ in 0..2 {
+            cluster.fail_over(0);
+            cluster.wait_for_replicas();
+        }
+        let set_node_timeout = |ms: u64| {
+            for node in &cluster.nodes {
+                assert_eq!(node.call(("CONFIG", "SET", "cluster-node-timeout", ms)), "OK");
+            }
+        };
+        let (old, new) = (&cluster.nodes[0], &cluster.nodes[MASTERS]);
+        // A long timeout keeps the first failover recent, however slow the machine is.
+        set_node_timeout(600_000);
+        let remedy = format!("If {} is still the primary, wait four times cluster-node-timeout", address(old));
+        redis_lock(old, "failover --timeout 6s").fails(1, &remedy);
+
+        set_node_timeout(2_000);
+        // The advice names a time, and no command shows when it is over.
+        thread::sleep(Duration::from_millis(4 * 2_000));
+        redis_lock(old, "failover").succeeds();
+        assert_eq!(new.info("replication")["role"], "master");
     }
 }
