@@ -35,6 +35,7 @@ pub(crate) enum Error {
     #[error("ERR {0} is ahead of the clock of this server by more than a day")]
     TokenAhead(&'static str),
     /// The TTL exceeds `lock.quorum-max-ttl`. Client libraries parse the maximum TTL from this message.
+    /// The CLI looks for "lock.quorum-max-ttl allows".
     #[error("ERR ttl is longer than lock.quorum-max-ttl allows: {0} ms")]
     TtlOverMax(u64),
     #[error(

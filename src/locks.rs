@@ -1,6 +1,7 @@
 //! The module's in-memory state. The locks themselves are in the keyspace.
 
 use super::deprecated::state::Deprecated;
+use super::doctor::SystemClocks;
 use super::events::Subscriptions;
 use super::eviction::Eviction;
 use super::guardable::Guardable;
@@ -10,7 +11,6 @@ use super::neighbours::Neighbours;
 use super::quiet::QuietTimes;
 use super::waiter::Waiter;
 use lock::engine::Engine;
-use lock::time::Now;
 use module_api::Context;
 use quorum::node::Node;
 
@@ -51,7 +51,7 @@ pub(crate) struct Locks {
     pub(crate) eviction: Eviction,
     pub(crate) full: FullServer<Self>,
     /// When the module was loaded.
-    pub(crate) loaded_at: Now,
+    pub(crate) loaded_at: Option<SystemClocks>,
 }
 
 impl Locks {

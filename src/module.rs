@@ -3,6 +3,7 @@
 use super::clock::{clocks, monotonic_clock};
 use super::commands::{COMMANDS, node};
 use super::deprecated;
+use super::doctor::SystemClocks;
 use super::doctor::replicated::missing_commands;
 use super::error::Error;
 use super::events::{Change, Needs};
@@ -43,7 +44,7 @@ impl Module for Locks {
     fn loaded(&mut self, ctx: Context<'_>) -> Result<(), String> {
         self.subscriptions.begin::<Self>(ctx)?;
         deprecated::settings::on_event(ctx, self, &Event::ModuleLoaded);
-        self.loaded_at = clocks();
+        self.loaded_at = Some(SystemClocks::read());
         self.settings_changed(ctx);
         self.quiet_after_start(ctx);
         self.hold_back.begin::<Self>(ctx);

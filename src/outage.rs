@@ -9,12 +9,14 @@ use module_api::{Context, call};
 const PROBE_KEY: &[u8] = b"redis-lock:doctor";
 
 /// If the server refuses or delays writes, and so cannot grant locks, returns a `LOCK.DOCTOR` line that says why.
+/// The CLI looks for the line's first words, up to the colon.
 pub(crate) fn describe(ctx: Context<'_>, locks: &Locks) -> Option<String> {
     cause(ctx, locks).map(|cause| format!("This server grants no locks now: {cause}"))
 }
 
 fn cause(ctx: Context<'_>, locks: &Locks) -> Option<&'static str> {
     if ctx.is_replica() && !ctx.is_writable_replica() || locks.leaves_locks_to_primary(ctx) {
+        // The CLI looks for "it is a replica", and does not count that as a problem.
         return Some("it is a replica. Send lock commands to its primary.");
     }
     if ctx.is_paused() {

@@ -1,7 +1,12 @@
 //! Turns facts about a running server into advice. `tests/runbooks/advice.py` extracts the `CONFIG SET` commands from
 //! the advice that it gets, and runs them verbatim.
+//!
+//! The CLI reads two things in the problems that this file reports, so extend a line only at its end:
+//!
+//! - It takes a problem's topic from the settings that the line names, so an added sentence must name no other setting.
+//! - It recognises the advice for the strict level by its first words. See [`strict`].
 
-/// Prefix of an informational line, which does not make the server unhealthy.
+/// Prefix of an informational line, which does not make the server unhealthy. The CLI looks for this prefix.
 pub(crate) const NOTE: &str = "Note: ";
 
 /// The advice for enabling the append-only file. The module cannot tell whether doing so is safe on this host, so the
@@ -19,6 +24,7 @@ pub(super) struct Facts {
     /// Whether `lock.max-ttl` is set. If so, a server that may have lost locks in a restart or failover stops granting
     /// until those locks have expired.
     pub(super) has_quiet_time: bool,
+    pub(super) is_quorum_node: bool,
     pub(super) is_replica: bool,
     pub(super) is_writable_replica: bool,
     pub(super) replicas: u64,
@@ -69,6 +75,22 @@ const SLOW_KEEPALIVE_S: u64 = 60;
 
 const TWO_HOLDERS: &str = "other clients can then acquire them while they are still in use";
 
+/// Follows the advice on `min-replicas-to-write` if there may be only one replica. The condition is spelled out because
+/// a replica does not know how many replicas its primary has.
+const ONE_REPLICA: &str = "If the primary has only one replica, these settings stop all writes while either server is \
+                           down, so consider best effort instead: see the manual's best-effort.md.";
+
+/// Marks `advice` as unnecessary at the best-effort level. The module does not know the operator's level.
+///
+/// `redis-lock doctor --best-effort` drops these lines by their first words, so those words must not change. Released
+/// CLIs would count a line with a new opening as a problem, and fail.
+fn strict(advice: &str) -> String {
+    format!(
+        "{advice} This advice applies only to the strict level and to a quorum: see \"Choose a level\" in the \
+         manual's failures.md."
+    )
+}
+
 impl Facts {
     pub(super) fn is_replicated(&self) -> bool {
         self.is_replica || self.replicas > 0
@@ -76,6 +98,8 @@ impl Facts {
 
     /// Builds the sentence that tells the operator how to apply `settings`. It deliberately does not suggest
     /// `CONFIG REWRITE`, which can keep the server from starting, or an immediate restart, which can lose data.
+    ///
+    /// The CLI looks for "CONFIG SET" or "Put" before the first setting, to replace the advice with its own.
     fn remedy(&self, settings: &[&str]) -> String {
         if self.settings.is_some() {
             format!("Send CONFIG SET {}.", settings.join(" "))
@@ -132,24 +156,24 @@ fn persistence(facts: &Facts) -> Option<String> {
     let Some(settings) = facts.settings else {
         // `CONFIG` is unavailable, so advise `lock.max-ttl` instead of an AOF. Enabling the AOF without data loss needs
         // `CONFIG SET`, and checking its settings needs `CONFIG GET`.
-        return Some(format!(
+        return Some(strict(&format!(
             "A crash may lose recent locks, and {TWO_HOLDERS}. {}",
             facts.quiet_time_remedy()
-        ));
+        )));
     };
     if settings.preloads_file {
-        return Some(format!(
+        return Some(strict(&format!(
             "A start with preload-file loses the locks that are newer than that file, and {TWO_HOLDERS}. {}",
             facts.quiet_time_remedy()
-        ));
+        )));
     }
     // Leave it to the operator whether to change how the data is stored. `lock.max-ttl` alone keeps one holder.
     if facts.append_only == AppendOnly::Off {
-        return Some(format!(
+        return Some(strict(&format!(
             "A crash loses recent locks, and {TWO_HOLDERS}. {} It costs a pause after each start. To avoid that \
              pause, and on a node of a quorum, sync every write instead: see the manual's append-only.md.",
             facts.quiet_time_remedy()
-        ));
+        )));
     }
     let wanted = [
         ("appendfsync always", !settings.syncs_always),
@@ -163,11 +187,11 @@ fn persistence(facts: &Facts) -> Option<String> {
         .filter_map(|(setting, is_missing)| is_missing.then_some(setting))
         .collect();
     (!missing.is_empty()).then(|| {
-        format!(
+        strict(&format!(
             "A crash loses recent locks, and {TWO_HOLDERS}. {} Or set lock.max-ttl, which costs a pause \
              after each start instead of a disk sync for each write.",
             facts.remedy(&missing)
-        )
+        ))
     })
 }
 
@@ -179,11 +203,11 @@ fn replication(facts: &Facts) -> Vec<String> {
         return lines;
     }
     if !facts.has_quiet_time {
-        lines.push(format!(
+        lines.push(strict(&format!(
             "A promoted replica may lack recent locks, and grant them a second time. {} The primary and all \
              replicas need the same value.",
             facts.quiet_time_remedy()
-        ));
+        )));
     }
     if facts.is_writable_replica && !facts.has_quiet_time {
         lines.push(format!(
@@ -196,30 +220,36 @@ fn replication(facts: &Facts) -> Vec<String> {
     let half = facts.replicas.div_ceil(2).max(1);
     let enough = format!("min-replicas-to-write {half}");
     if !facts.needs_replicas {
-        lines.push(format!(
+        let line = strict(&format!(
             "In a network partition, the old and the new primary can grant the same lock. {} It then refuses \
              all writes while fewer than half of its replicas are in sync. All replicas need the same values.",
             facts.remedy(&[&enough, "min-replicas-max-lag 2"])
         ));
+        // A quorum has no best-effort level.
+        lines.push(if facts.replicas <= 1 && !facts.is_quorum_node {
+            format!("{line} {ONE_REPLICA}")
+        } else {
+            line
+        });
     } else if let Some(Settings { min_replicas, .. }) = facts.settings
         && min_replicas < half
     {
-        lines.push(format!(
+        lines.push(strict(&format!(
             "If a partition leaves this primary with {min_replicas} of its {} replicas, it and the new primary \
              can grant the same lock. {} All replicas need the same value.",
             facts.replicas,
             facts.remedy(&[&enough])
-        ));
+        )));
     }
     if facts
         .settings
         .is_some_and(|settings| settings.migrates_replicas)
     {
-        lines.push(format!(
+        lines.push(strict(&format!(
             "The cluster can send a spare replica to a promoted server while the old primary keeps one of its own, \
              and then both grant locks. {} All nodes need the same value.",
             facts.remedy(&["cluster-allow-replica-migration no"])
-        ));
+        )));
     }
     lines
 }

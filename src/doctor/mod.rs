@@ -2,23 +2,27 @@
 //!
 //! Lines that begin with [`NOTE`] are informational. Every other line describes a problem, usually with a remedy, or
 //! says that there is no problem.
+//!
+//! Released versions of the `redis-lock` CLI, and operators' scripts, recognise lines by their words. A comment marks
+//! each phrase that the CLI reads, and `tests/server/compatibility/doctor_words.rs` pins it.
 
 mod advice;
+mod clock;
+mod loading;
 pub(crate) mod replicated;
 mod restart;
 pub(crate) mod startup;
 
 pub(crate) use advice::NOTE;
+pub(crate) use clock::SystemClocks;
 
-use super::clock::clocks;
 use super::locks::Locks;
 use super::{neighbours, outage};
 use advice::{AppendOnly, Facts, Settings};
-use lock::time::Now;
 use module_api::Context;
 use startup::Startup;
 
-/// The first line for a server without a problem.
+/// The first line for a server without a problem. The CLI compares the whole line, so nothing may be appended.
 const HEALTHY: &str = "Nothing is wrong with this server for locks.";
 
 /// Settings that `LOCK.DOCTOR SETTINGS` reports, so that tools can compare servers. None is a secret.
@@ -54,6 +58,7 @@ pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
     let startup = Startup::read(ctx);
     let mut running = settings(ctx, locks);
     running.extend(read(ctx, &UNCOMPARED));
+    lines.extend(loading::dropped_modules(ctx, &startup));
     lines.extend(restart::unsaved(&startup, &running, facts.append_only));
     // Check whether a `replicaof` line would undo a failover at the next restart. Cluster nodes need no check, because
     // they read their role from the cluster's own configuration file.
@@ -87,7 +92,7 @@ fn read(ctx: Context<'_>, names: &[&'static str]) -> Vec<(&'static str, String)>
 
 /// The `starts-after-rewrite` entry of `LOCK.DOCTOR SETTINGS`: whether the server could restart with its data after
 /// `CONFIG REWRITE`. Tools need an explicit `yes`. They cannot rely on the absence of a warning, because older modules
-/// lack this check.
+/// lack this check. The CLI reads the entry's name and its `yes`.
 pub(crate) fn next_start(ctx: Context<'_>, locks: &Locks) -> Option<(&'static str, String)> {
     let starts = restart::starts_after_rewrite(&Startup::read(ctx), facts(ctx, locks).append_only)?;
     let answer = if starts { "yes" } else { "no" };
@@ -113,6 +118,7 @@ fn facts(ctx: Context<'_>, locks: &Locks) -> Facts {
             AppendOnly::On
         },
         has_quiet_time: locks.engine.max_ttl.millis() > 0,
+        is_quorum_node: locks.is_quorum_node(),
         is_replica: ctx.is_replica(),
         is_writable_replica: ctx.is_writable_replica(),
         replicas: number(c"replication", c"connected_slaves").unwrap_or(0),
@@ -122,7 +128,9 @@ fn facts(ctx: Context<'_>, locks: &Locks) -> Facts {
         blocked: locks.engine.waits.blocked_len() as u64,
         max_blocked: locks.engine.limits.blocked,
         has_event_db_bug: locks.subscriptions.has_event_db_bug,
-        clock_step_ms: step(locks.loaded_at, clocks()),
+        clock_step_ms: locks
+            .loaded_at
+            .map_or(0, |loaded_at| SystemClocks::read().step_ms_since(loaded_at)),
     }
 }
 
@@ -140,32 +148,4 @@ fn server_settings(ctx: Context<'_>) -> Option<Settings> {
         idle_timeout_s: number("timeout")?,
         keepalive_s: number("tcp-keepalive")?,
     })
-}
-
-/// How many milliseconds the wall clock has jumped, measured against the monotonic clock.
-fn step(before: Now, now: Now) -> i64 {
-    let wall = now.wall.0.wrapping_sub(before.wall.0).cast_signed();
-    let monotonic = now
-        .monotonic
-        .0
-        .wrapping_sub(before.monotonic.0)
-        .cast_signed();
-    wall.saturating_sub(monotonic) / 1_000
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use lock::time::{MonotonicMicros, UnixMicros};
-
-    #[test]
-    fn clock_step_is_elapsed_wall_time_minus_elapsed_monotonic_time() {
-        let at = |wall: u64, monotonic: u64| Now {
-            wall: UnixMicros(wall * 1_000),
-            monotonic: MonotonicMicros(monotonic * 1_000),
-        };
-        assert_eq!(step(at(5_000, 10), at(5_100, 110)), 0);
-        assert_eq!(step(at(5_000, 10), at(7_100, 110)), 2_000);
-        assert_eq!(step(at(5_000, 10), at(3_100, 110)), -2_000);
-    }
 }

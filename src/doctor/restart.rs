@@ -27,6 +27,9 @@ const PROTECTIONS: [(&str, &str); 11] = [
 
 /// Compares the running settings with the startup configuration, to warn about a restart that would undo settings or
 /// lose data.
+///
+/// The CLI looks for notes that begin with "The module cannot read" or "A restart would undo", and for the phrase
+/// "cannot read its command line".
 pub(super) fn unsaved(
     startup: &Startup,
     running: &[(&str, String)],
@@ -89,6 +92,8 @@ fn load_argument<'s>(startup: &'s Startup, name: &str) -> Option<&'s str> {
 
 /// Returns a note for each `replicaof` outside the main configuration file. After a failover, a restart could bring
 /// back the old role, because `CONFIG REWRITE` changes only the main file.
+///
+/// The CLI looks for notes that begin with "replicaof is set", and for "replicaof is set on the command line".
 pub(super) fn fixed_role(startup: &Startup) -> Vec<String> {
     let lines = elsewhere(startup).filter(|(line, _)| line.name == "replicaof");
     lines
@@ -106,7 +111,7 @@ pub(super) fn fixed_role(startup: &Startup) -> Vec<String> {
 pub(super) fn repetitions(startup: &Startup) -> Vec<String> {
     let mut lines = Vec::new();
     for (line, place) in elsewhere(startup) {
-        let Some(what) = allowed_once(line).filter(|_| startup.has_file) else {
+        let Some(what) = allowed_once(line).filter(|_| startup.main_file.is_some()) else {
             continue;
         };
         let mut directives = startup.directives.iter();
@@ -132,10 +137,11 @@ pub(super) fn starts_after_rewrite(startup: &Startup, append_only: AppendOnly) -
     if append_only == AppendOnly::Beginning || !repetitions(startup).is_empty() {
         return Some(false);
     }
-    (startup.has_file && startup.unreadable.is_empty()).then_some(true)
+    (startup.main_file.is_some() && startup.unreadable.is_empty()).then_some(true)
 }
 
-/// The directives outside the main file, each with a description of its origin.
+/// The directives outside the main file, each with a description of its origin. The CLI looks for the words "on the
+/// command line".
 fn elsewhere(startup: &Startup) -> impl Iterator<Item = (&Directive, &'static str)> {
     startup
         .directives
@@ -149,6 +155,9 @@ fn elsewhere(startup: &Startup) -> impl Iterator<Item = (&Directive, &'static st
 
 /// Describes `line` if it is a `loadmodule` or `user` directive. The server fails to start if the same module or user
 /// is declared twice.
+///
+/// The CLI looks for notes that begin with "the loadmodule line" or "the user". `redis-lock setup` also looks for "the
+/// loadmodule line of FILE", followed by a space, and adds no line for a module that is on the command line.
 fn allowed_once(line: &Directive) -> Option<String> {
     let first = line.values.first()?;
     match line.name.as_str() {

@@ -30,11 +30,15 @@ pub(super) struct Directive {
 
 #[derive(Default)]
 pub(crate) struct Startup {
-    pub(super) has_file: bool,
+    /// The path of the main configuration file, if the server has one.
+    pub(super) main_file: Option<String>,
     /// The directives in the order in which the server applies them, with each `include` expanded in place.
     pub(super) directives: Vec<Directive>,
     /// The names of the sources that could not be read.
     pub(super) unreadable: Vec<String>,
+    /// Whether an `include` with a relative wildcard matched no file. It may have matched some in the directory in which
+    /// the server started.
+    pub(super) may_miss_includes: bool,
     files_read: usize,
 }
 
@@ -49,15 +53,16 @@ impl Startup {
 
     pub(super) fn new(file: &str, arguments: &[String]) -> Self {
         let mut startup = Self {
-            has_file: !file.is_empty(),
+            main_file: (!file.is_empty()).then(|| file.to_owned()),
             ..Self::default()
         };
-        if startup.has_file {
+        if startup.main_file.is_some() {
             startup.add_file(Path::new(file), Origin::MainFile);
         }
         // An empty list means that the command line is unavailable. The module is a shared library, and on Linux only
         // glibc passes the process's arguments to shared libraries.
         if arguments.is_empty() {
+            // The CLI looks for "cannot read its command line", which `restart::unsaved` builds from these words.
             startup.unreadable.push("its command line".to_owned());
         }
         if arguments.iter().any(|word| word == "-") {
@@ -95,7 +100,10 @@ impl Startup {
         let name = words.remove(0).to_lowercase().replace("slave", "replica");
         match words.first() {
             Some(pattern) if name == "include" => {
-                for path in expand(Path::new(pattern)) {
+                let pattern = Path::new(pattern);
+                let paths = expand(pattern);
+                self.may_miss_includes |= paths.is_empty() && pattern.is_relative();
+                for path in paths {
                     self.add_file(&path, Origin::IncludedFile);
                 }
             }

@@ -110,6 +110,11 @@ impl Locks {
         advice.chain(report.advice_on_votes(self.quiet.votes))
     }
 
+    /// Whether a coordinator has used this server as a node of its quorum.
+    pub(crate) fn is_quorum_node(&self) -> bool {
+        self.quiet.report.is_node
+    }
+
     /// Milliseconds until this node may vote again, or 0.
     pub(crate) fn votes_left_ms(&self) -> u64 {
         self.quiet.votes.left(clocks())

@@ -111,6 +111,7 @@ impl Report {
         let reason = self.reason(quiet);
         (reason != Reason::NotQuiet).then(|| {
             let (time, why) = (time_left(quiet, " more"), self.explain(reason, quiet));
+            // The CLI looks for the words before the colon, and for "it is quiet for".
             format!("This server grants no locks now: it is quiet{time}, since {why}")
         })
     }

@@ -8,7 +8,8 @@ use crate::support::{
     Expect, add_documented_user, has_line, login, redis_lock, redis_lock_at, urls,
 };
 use testkit::{
-    Quorum, Raw, Sentinels, Server, SetClock, address, free_port, on_servers, wait_until,
+    Quorum, Raw, Sentinels, Server, SetClock, address, free_port, module_path, on_servers,
+    wait_until,
 };
 
 on_servers! {
@@ -21,6 +22,21 @@ on_servers! {
         clock.set_ahead(30_000);
         let (text, _) = redis_lock(&primary, "doctor --best-effort").exits(1);
         assert!(text.contains("Synchronise the clocks") && text.contains("\n1 problem found"), "{text}");
+    }
+
+    fn doctor_warns_after_module_load_until_setup_has_added_the_line(flavour) needs(own_config) {
+        let server = Server::build(flavour).without_module().start();
+        let module = module_path();
+        assert_eq!(server.call(("MODULE", "LOAD", module.to_str().unwrap())), "OK");
+        let line = format!("loadmodule {}", module.display());
+        let text = redis_lock(&server, "doctor --best-effort").succeeds();
+        assert!(has_line(&text, &["WARNING: A restart will drop the lock module", &line]), "{text}");
+
+        let file = server.dir().join("server.conf");
+        redis_lock(&server, "setup --best-effort --yes --force --module").args([&module, &file]).succeeds();
+        assert!(std::fs::read_to_string(file).unwrap().contains(&line));
+        let text = redis_lock(&server, "doctor --best-effort").succeeds();
+        assert!(!text.contains("loadmodule"), "{text}");
     }
 
     fn doctor_best_effort_accepts_a_server_without_config(flavour) needs(own_config) {

@@ -7,6 +7,7 @@
 //! - `dump.rdb` and `appendonlydir`: the same locks in both kinds of file, with leases of a hundred years.
 //! - `holds.json`: key, owner and token of each hold in those files.
 
+mod doctor_words;
 mod names;
 mod node_commands;
 mod settings;

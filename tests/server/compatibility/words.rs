@@ -1,7 +1,7 @@
 //! Released client packages, coordinators and `redis-lock` look for these phrases in replies, so the wording must not
-//! change.
+//! change. `doctor_words.rs` has the phrases of `LOCK.DOCTOR`.
 
-use testkit::{Quorum, Reply, Server, on_every_server};
+use testkit::{Quorum, Reply, Server, on_every_server, wait_until};
 
 fn assert_says(reply: &Reply, code: &str, words: &str) {
     assert_eq!(reply.error_code(), Some(code), "{reply:?}");
@@ -27,19 +27,12 @@ on_every_server! {
         }
     }
 
-    /// `redis-lock doctor` classifies the lines of `LOCK.DOCTOR` by these phrases.
-    fn doctor_keeps_the_phrases_that_the_cli_parses(flavour) needs(own_config, replicaof) {
-        let server = Server::build(flavour).aof().config("appendfsync", "always").without_follower().start();
-        let assert_line = |start: &str| {
-            let reply = server.call("LOCK.DOCTOR");
-            assert!(reply.items().iter().any(|line| line.as_text().starts_with(start)), "{start}: {reply:?}");
-        };
-        assert_line("Nothing is wrong with this server for locks.");
-        assert_eq!(server.call("CONFIG SET lock.max-ttl 50000"), "OK");
-        assert_line("Note: ");
-        let primary = Server::start(flavour);
-        assert_eq!(server.call(&*format!("REPLICAOF 127.0.0.1 {}", primary.port())), "OK");
-        assert_line("This server grants no locks now: it is a replica");
+    /// `redis-lock doctor` compares the whole text.
+    fn qinfo_error_of_a_node_that_does_not_reply_is_timed_out(flavour) {
+        let quorum = Quorum::start(flavour, 3);
+        assert_eq!(quorum[0].call("CONFIG SET quorum.node-timeout 100"), "OK");
+        let _paused = quorum[2].pause();
+        wait_until("the timeout", || *quorum[0].call("LOCK.QINFO k").field("nodes").items()[2].field("error") == "timed out");
     }
 
     /// A coordinator matches the prefixes `ERR ttl ` and `ERR wrong number of arguments`. In reply to its status probe,

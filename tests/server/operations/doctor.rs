@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use testkit::{Server, on_every_server, wait_until};
+use testkit::{Quorum, Server, SetClock, on_every_server, on_servers, wait_until};
 
 const HEALTHY: &str = "Nothing is wrong with this server for locks.";
 
@@ -121,6 +121,34 @@ on_every_server! {
             server.call("LOCK.QUIET END");
             advice(&server) == [HEALTHY]
         });
+    }
+
+    fn doctor_points_to_best_effort_only_if_there_may_be_one_replica_and_no_quorum(flavour) needs(replicaof, own_config) {
+        let build = || Server::build(flavour).without_follower();
+        let points = |server: &Server| says(server, "best effort instead: see the manual's best-effort.md.");
+        let primary = build().start();
+        assert!(!points(&primary));
+        let replica = build().replica_of(&primary).start();
+        assert!(points(&primary) && points(&replica));
+        assert_eq!(advice(&primary).len(), 2);
+        let _second = build().replica_of(&primary).start();
+        assert!(!points(&primary));
+
+        let quorum = Quorum::start_all([(); 3].map(|()| build()));
+        let _replica = build().replica_of(&quorum[0]).start();
+        wait_until("the node to hear from a coordinator", || {
+            quorum[1].call("LOCK.QACQUIRE k o 1000");
+            quorum[0].info_number("lock", "lock_votes") > 0
+        });
+        assert!(says(&quorum[0], "In a network partition") && !points(&quorum[0]));
+    }
+
+    fn doctor_reports_a_jump_of_the_system_clock(flavour) needs(own_config) {
+        let clock = SetClock::new();
+        let server = Server::build(flavour).without_follower().clock(&clock).start();
+        assert!(!says(&server, "has jumped"));
+        clock.set_ahead(65_000);
+        wait_until("the jump", || says(&server, "Note: The system clock has jumped by 6"));
     }
 
     fn doctor_on_replica_advises_settings_needed_after_promotion(flavour) needs(replicaof, own_config) {
@@ -275,5 +303,21 @@ on_every_server! {
         for wrong in ["LOCK.DOCTOR other", "LOCK.DOCTOR SETTINGS more"] {
             assert_eq!(server.call(wrong).error_code(), Some("ERR"));
         }
+    }
+}
+
+on_servers! {
+    [redis_7_0, valkey_8_1]
+
+    fn doctor_reports_no_jump_if_only_the_servers_monotonic_clock_drifts(flavour) needs(own_config) {
+        let clock = SetClock::new();
+        let server = Server::build(flavour).without_follower().clock(&clock).config("lock.max-ttl", "600000").start();
+        clock.set_server_monotonic_ahead(300_000);
+        // The quiet time runs on that clock, and so shows the drift. A clock of processor ticks cannot be set.
+        if !server.info("server")["monotonic_clock"].starts_with("POSIX") {
+            return;
+        }
+        assert!(server.info_number("lock", "lock_quiet_ms") < 310_000);
+        assert!(!says(&server, "has jumped"), "{:?}", lines(&server));
     }
 }

@@ -3,6 +3,7 @@
 mod acl;
 mod config;
 mod doctor;
+mod doctor_loading;
 mod io_threads;
 mod lifecycle;
 mod limits;

@@ -3,6 +3,7 @@
 use redis::{Cmd, Value};
 use std::rc::Rc;
 
+/// The CLI compares a node's error in `LOCK.QINFO` with this whole text, to advise on `quorum.node-timeout`.
 pub(super) const TIMED_OUT: &str = "timed out";
 
 /// The reason in the reports on requests that the link has discarded by resetting a stalled connection.

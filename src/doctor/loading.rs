@@ -1,0 +1,110 @@
+//! Warns if a restart would drop the lock module or the coordinator module, as it does after `MODULE LOAD`.
+//!
+//! A wrong warning is worse than a missing one, because a server does not start with two `loadmodule` lines for one
+//! module. So a module counts as dropped only if every such line is known to load another module.
+
+use super::advice::NOTE;
+use super::startup::Startup;
+use module_api::{Context, call};
+use std::ffi::OsStr;
+use std::fs;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{self, Path, PathBuf};
+
+/// The names of our modules. Their released files are called `libredis_NAME`.
+const OWN_MODULES: [&str; 2] = ["lock", "quorum"];
+
+/// An entry of `MODULE LIST`.
+struct LoadedModule {
+    name: String,
+    /// The path as it was given to `loadmodule` or `MODULE LOAD`.
+    path: PathBuf,
+    has_arguments: bool,
+}
+
+/// Returns a note for each of our modules that is loaded, and that the startup configuration would not load.
+pub(super) fn dropped_modules(ctx: Context<'_>, startup: &Startup) -> Vec<String> {
+    if !startup.unreadable.is_empty() || startup.may_miss_includes {
+        return Vec::new();
+    }
+    let loaded = loaded_modules(ctx);
+    let is_dropped = |module: &&LoadedModule| {
+        let lines = startup.directives.iter();
+        lines
+            .filter(|line| line.name == "loadmodule")
+            .filter_map(|line| line.values.first())
+            .all(|path| module_at(Path::new(path), &loaded).is_some_and(|name| name != module.name))
+    };
+    loaded
+        .iter()
+        .filter(|module| OWN_MODULES.contains(&module.name.as_str()))
+        .filter(is_dropped)
+        .map(|module| note(module, startup))
+        .collect()
+}
+
+/// The reply to `MODULE LIST`. Empty if that command is disabled or renamed.
+fn loaded_modules(ctx: Context<'_>) -> Vec<LoadedModule> {
+    let reply = call(ctx, c"MODULE", c"", &[b"LIST"]);
+    // Each entry alternates field names and values, for `name`, `ver`, `path` and `args`.
+    let entries = reply.items().iter();
+    entries
+        .map(|entry| LoadedModule {
+            name: String::from_utf8_lossy(entry.item(1).text()).into_owned(),
+            path: OsStr::from_bytes(entry.item(5).text()).into(),
+            has_arguments: !entry.item(7).items().is_empty(),
+        })
+        .collect()
+}
+
+/// The name of the module in the file at `path`. `None` if the file is unknown: it could then be a renamed copy of one
+/// of our modules, or another release of it.
+fn module_at<'m>(path: &Path, loaded: &'m [LoadedModule]) -> Option<&'m str> {
+    let resolve = |path: &Path| fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    let file = resolve(path);
+    if let Some(module) = loaded.iter().find(|module| resolve(&module.path) == file) {
+        return Some(&module.name);
+    }
+    let stem = path.file_stem()?.to_str()?.strip_prefix("libredis_")?;
+    OWN_MODULES.into_iter().find(|name| *name == stem)
+}
+
+/// The note must not contain "the loadmodule line of". Released versions of `redis-lock setup` look for those words to
+/// find a module that is loaded on the command line, and then add no line for it.
+fn note(module: &LoadedModule, startup: &Startup) -> String {
+    // The arguments are not printed, since a coordinator's can include a password.
+    let arguments = if module.has_arguments {
+        ", followed by the arguments that you gave to MODULE LOAD"
+    } else {
+        ""
+    };
+    let path = quoted(&path_for_startup(&module.path));
+    let remedy = match &startup.main_file {
+        Some(file) => format!("Add this line to {file}{arguments}: loadmodule {path}"),
+        None => format!("Add this to the command line{arguments}: --loadmodule {path}"),
+    };
+    format!(
+        "{NOTE}A restart will drop the {} module, since neither the configuration files nor the command line load it. \
+         {remedy}",
+        module.name
+    )
+}
+
+/// Makes `path` absolute, since the next start may have another working directory. A bare file name is kept, because
+/// the dynamic linker searches its own directories for it.
+fn path_for_startup(path: &Path) -> PathBuf {
+    if path.parent() == Some(Path::new("")) {
+        return path.to_owned();
+    }
+    path::absolute(path).unwrap_or_else(|_| path.to_owned())
+}
+
+/// Formats `path` as one word of a configuration file.
+fn quoted(path: &Path) -> String {
+    let escaped = path.as_os_str().as_bytes().escape_ascii().to_string();
+    if escaped.contains([' ', '\\']) {
+        format!("\"{escaped}\"")
+    } else {
+        escaped
+    }
+}
