@@ -4,7 +4,7 @@ use super::clock::{clocks, monotonic_clock};
 use super::commands::{COMMANDS, node};
 use super::deprecated;
 use super::doctor::SystemClocks;
-use super::doctor::replicated::missing_commands;
+use super::doctor::replicated::missing_commands_warning;
 use super::error::Error;
 use super::events::{Change, Needs};
 use super::info;
@@ -48,7 +48,7 @@ impl Module for Locks {
         self.settings_changed(ctx);
         self.quiet_after_start(ctx);
         self.hold_back.begin::<Self>(ctx);
-        if let Some(objection) = missing_commands(ctx) {
+        if let Some(objection) = missing_commands_warning(ctx) {
             ctx.warn(&format!("redis-lock: {objection}"));
         }
         Ok(())

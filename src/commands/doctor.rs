@@ -1,6 +1,6 @@
 //! `LOCK.DOCTOR [SETTINGS]`
 
-use crate::doctor::{examine, next_start, settings};
+use crate::doctor::{examine, reported_settings, starts_after_rewrite_entry};
 use crate::error::Error;
 use crate::locks::Locks;
 use arguments::{Printable, end};
@@ -31,9 +31,9 @@ impl Command<Locks> for Doctor {
             return Err(arguments::Error::UnknownOption(Printable::new(option.bytes())).into());
         }
         end(&mut args)?;
-        let pairs = settings(ctx, module)
+        let pairs = reported_settings(ctx, module)
             .into_iter()
-            .chain(next_start(ctx, module));
+            .chain(starts_after_rewrite_entry(ctx, module));
         let pairs = pairs.map(|(name, value)| (Reply::Word(name), bulk(value)));
         Ok(Reply::Map(pairs.collect()))
     }

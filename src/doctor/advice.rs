@@ -17,9 +17,9 @@ pub(super) const SWITCH_ON: &str = "Switch appendonly on only with the steps in 
 /// The server state on which the advice is based.
 #[derive(Clone, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact by itself")]
-pub(super) struct Facts {
+pub(super) struct ServerFacts {
     pub(super) may_evict: bool,
-    pub(super) evicted: u64,
+    pub(super) evicted_locks: u64,
     pub(super) append_only: AppendOnly,
     /// Whether `lock.max-ttl` is set. If so, a server that may have lost locks in a restart or failover stops granting
     /// until those locks have expired.
@@ -27,15 +27,15 @@ pub(super) struct Facts {
     pub(super) is_quorum_node: bool,
     pub(super) is_replica: bool,
     pub(super) is_writable_replica: bool,
-    pub(super) replicas: u64,
+    pub(super) replica_count: u64,
     /// Whether `min-replicas-to-write` is in effect. Both it and `min-replicas-max-lag` must be above 0.
     pub(super) needs_replicas: bool,
     /// The settings read with `CONFIG GET`. `None` if `CONFIG` is disabled or renamed.
-    pub(super) settings: Option<Settings>,
+    pub(super) settings: Option<ServerSettings>,
     /// Whether a lock is held with `WATCHDOG` now, or the watchdog has renewed a lease before.
     pub(super) uses_watchdog: bool,
-    pub(super) blocked: u64,
-    pub(super) max_blocked: u64,
+    pub(super) blocked_clients: u64,
+    pub(super) max_blocked_clients: u64,
     pub(super) has_event_db_bug: bool,
     /// The net jump of the wall clock since the module was loaded, in milliseconds. Negative means backwards.
     pub(super) clock_step_ms: i64,
@@ -44,7 +44,7 @@ pub(super) struct Facts {
 /// Settings that `INFO` does not show, and that need `CONFIG GET`.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a setting by itself")]
-pub(super) struct Settings {
+pub(super) struct ServerSettings {
     pub(super) syncs_always: bool,
     pub(super) syncs_during_rewrite: bool,
     /// Whether `preload-file` is set, so that the server loads a backup at startup instead of its own files.
@@ -62,7 +62,7 @@ pub(super) enum AppendOnly {
     #[default]
     Off,
     /// The AOF is enabled, but its first rewrite has not finished, so a restart would not find the data in it.
-    Beginning,
+    FirstRewrite,
     On,
 }
 
@@ -91,9 +91,9 @@ fn strict(advice: &str) -> String {
     )
 }
 
-impl Facts {
+impl ServerFacts {
     pub(super) fn is_replicated(&self) -> bool {
-        self.is_replica || self.replicas > 0
+        self.is_replica || self.replica_count > 0
     }
 
     /// Builds the sentence that tells the operator how to apply `settings`. It deliberately does not suggest
@@ -119,17 +119,17 @@ impl Facts {
     }
 }
 
-pub(super) fn advice(facts: &Facts) -> Vec<String> {
+pub(super) fn advice(facts: &ServerFacts) -> Vec<String> {
     let mut lines = Vec::new();
-    lines.extend(eviction(facts));
-    lines.extend(persistence(facts));
-    lines.extend(replication(facts));
-    lines.extend(connections(facts));
+    lines.extend(eviction_advice(facts));
+    lines.extend(persistence_advice(facts));
+    lines.extend(replication_advice(facts));
+    lines.extend(connections_advice(facts));
     lines.extend(notes(facts));
     lines
 }
 
-fn eviction(facts: &Facts) -> Option<String> {
+fn eviction_advice(facts: &ServerFacts) -> Option<String> {
     facts.may_evict.then(|| {
         format!(
             "Locks can be evicted to free memory, and {TWO_HOLDERS}. {} A full server then refuses writes \
@@ -139,8 +139,8 @@ fn eviction(facts: &Facts) -> Option<String> {
     })
 }
 
-fn persistence(facts: &Facts) -> Option<String> {
-    if facts.append_only == AppendOnly::Beginning {
+fn persistence_advice(facts: &ServerFacts) -> Option<String> {
+    if facts.append_only == AppendOnly::FirstRewrite {
         return Some(
             "The first append-only file is not complete yet. Wait, and leave the configuration file alone until \
              then: a restart with appendonly yes would lose the data. If this lasts, see the log."
@@ -148,8 +148,8 @@ fn persistence(facts: &Facts) -> Option<String> {
         );
     }
     // Skip the advice on the AOF in two cases. With `lock.max-ttl`, a restarted server pauses grants until any lost
-    // locks have expired, so it needs no AOF. A replicated server is advised by `replication` to set `lock.max-ttl`
-    // instead, because an AOF cannot make a failover safe.
+    // locks have expired, so it needs no AOF. A replicated server is advised by `replication_advice` to set
+    // `lock.max-ttl` instead, because an AOF cannot make a failover safe.
     if facts.has_quiet_time || facts.is_replicated() {
         return None;
     }
@@ -197,7 +197,7 @@ fn persistence(facts: &Facts) -> Option<String> {
 
 /// Returns the advice on replication settings. A replica needs the same settings as its primary, since they apply once
 /// it is promoted.
-fn replication(facts: &Facts) -> Vec<String> {
+fn replication_advice(facts: &ServerFacts) -> Vec<String> {
     let mut lines = Vec::new();
     if !facts.is_replicated() {
         return lines;
@@ -217,7 +217,7 @@ fn replication(facts: &Facts) -> Vec<String> {
     }
     // Advise requiring half of the replicas, rounded up, because together with the primary they are a majority of the
     // servers. If this server is a replica, it does not know how many replicas its primary has, so advise at least 1.
-    let half = facts.replicas.div_ceil(2).max(1);
+    let half = facts.replica_count.div_ceil(2).max(1);
     let enough = format!("min-replicas-to-write {half}");
     if !facts.needs_replicas {
         let line = strict(&format!(
@@ -226,18 +226,18 @@ fn replication(facts: &Facts) -> Vec<String> {
             facts.remedy(&[&enough, "min-replicas-max-lag 2"])
         ));
         // A quorum has no best-effort level.
-        lines.push(if facts.replicas <= 1 && !facts.is_quorum_node {
+        lines.push(if facts.replica_count <= 1 && !facts.is_quorum_node {
             format!("{line} {ONE_REPLICA}")
         } else {
             line
         });
-    } else if let Some(Settings { min_replicas, .. }) = facts.settings
+    } else if let Some(ServerSettings { min_replicas, .. }) = facts.settings
         && min_replicas < half
     {
         lines.push(strict(&format!(
             "If a partition leaves this primary with {min_replicas} of its {} replicas, it and the new primary \
              can grant the same lock. {} All replicas need the same value.",
-            facts.replicas,
+            facts.replica_count,
             facts.remedy(&[&enough])
         )));
     }
@@ -254,7 +254,7 @@ fn replication(facts: &Facts) -> Vec<String> {
     lines
 }
 
-fn connections(facts: &Facts) -> Vec<String> {
+fn connections_advice(facts: &ServerFacts) -> Vec<String> {
     let mut lines = Vec::new();
     let Some(settings) = facts.settings else {
         return lines;
@@ -280,16 +280,16 @@ fn connections(facts: &Facts) -> Vec<String> {
             settings.keepalive_s.saturating_mul(2)
         ));
     }
-    if facts.blocked > facts.max_blocked / 2 {
+    if facts.blocked_clients > facts.max_blocked_clients / 2 {
         lines.push(format!(
             "{} connections are blocked on locks, and the limit is {}. Raise maxclients, or wait with QUEUE.",
-            facts.blocked, facts.max_blocked
+            facts.blocked_clients, facts.max_blocked_clients
         ));
     }
     lines
 }
 
-fn notes(facts: &Facts) -> Vec<String> {
+fn notes(facts: &ServerFacts) -> Vec<String> {
     let mut lines = Vec::new();
     if facts.settings.is_none() {
         lines.push(format!(
@@ -310,10 +310,10 @@ fn notes(facts: &Facts) -> Vec<String> {
             facts.remedy(&["cluster-replica-validity-factor 10"])
         ));
     }
-    if facts.evicted > 0 {
+    if facts.evicted_locks > 0 {
         lines.push(format!(
             "{NOTE}Locks were evicted since the module was loaded: {}.",
-            facts.evicted
+            facts.evicted_locks
         ));
     }
     if facts.has_event_db_bug {
@@ -337,12 +337,12 @@ mod tests {
     use super::*;
 
     /// A primary with nothing wrong.
-    fn healthy() -> Facts {
-        Facts {
+    fn healthy() -> ServerFacts {
+        ServerFacts {
             has_quiet_time: true,
-            replicas: 2,
+            replica_count: 2,
             needs_replicas: true,
-            settings: Some(Settings {
+            settings: Some(ServerSettings {
                 syncs_always: false,
                 syncs_during_rewrite: true,
                 preloads_file: false,
@@ -352,19 +352,19 @@ mod tests {
                 idle_timeout_s: 0,
                 keepalive_s: 300,
             }),
-            blocked: 4_500,
-            max_blocked: 9_000,
+            blocked_clients: 4_500,
+            max_blocked_clients: 9_000,
             clock_step_ms: -1_000,
-            ..Facts::default()
+            ..ServerFacts::default()
         }
     }
 
-    fn settings(facts: &mut Facts) -> &mut Settings {
+    fn settings(facts: &mut ServerFacts) -> &mut ServerSettings {
         facts.settings.as_mut().unwrap()
     }
 
-    /// A function that changes the `Facts` of a healthy server so that they show one problem.
-    type Fault = fn(&mut Facts);
+    /// A function that changes the `ServerFacts` of a healthy server so that they show one problem.
+    type Fault = fn(&mut ServerFacts);
 
     fn only_line(fault: Fault) -> String {
         let mut facts = healthy();
@@ -380,37 +380,41 @@ mod tests {
         let cases: [(Fault, &str); 15] = [
             (|facts| facts.may_evict = true, "noeviction. A full server"),
             (
-                |facts| (facts.replicas, facts.has_quiet_time) = (0, false),
+                |facts| (facts.replica_count, facts.has_quiet_time) = (0, false),
                 "Send CONFIG SET lock.max-ttl 60000.",
             ),
             (
                 |facts| {
-                    (facts.replicas, facts.has_quiet_time) = (0, false);
+                    (facts.replica_count, facts.has_quiet_time) = (0, false);
                     facts.append_only = AppendOnly::On;
                     settings(facts).syncs_always = true;
                     settings(facts).syncs_during_rewrite = false;
                 },
                 "CONFIG SET no-appendfsync-on-rewrite no.",
             ),
-            (|facts| facts.append_only = AppendOnly::Beginning, "Wait"),
+            (|facts| facts.append_only = AppendOnly::FirstRewrite, "Wait"),
             (|facts| facts.has_quiet_time = false, "lock.max-ttl"),
             (
-                |facts| (facts.is_replica, facts.replicas, facts.has_quiet_time) = (true, 0, false),
+                |facts| {
+                    (facts.is_replica, facts.replica_count, facts.has_quiet_time) = (true, 0, false)
+                },
                 "lock.max-ttl",
             ),
             (|facts| facts.needs_replicas = false, "to-write 1 min-"),
             (
-                |facts| (facts.is_replica, facts.replicas, facts.needs_replicas) = (true, 0, false),
+                |facts| {
+                    (facts.is_replica, facts.replica_count, facts.needs_replicas) = (true, 0, false)
+                },
                 "to-write 1 min-",
             ),
-            (|facts| facts.replicas = 3, "min-replicas-to-write 2."),
+            (|facts| facts.replica_count = 3, "min-replicas-to-write 2."),
             (
                 |facts| settings(facts).migrates_replicas = true,
                 "migration no.",
             ),
             (
                 |facts| {
-                    (facts.replicas, facts.has_quiet_time) = (0, false);
+                    (facts.replica_count, facts.has_quiet_time) = (0, false);
                     settings(facts).preloads_file = true;
                 },
                 "preload-file",
@@ -418,7 +422,7 @@ mod tests {
             (|facts| settings(facts).idle_timeout_s = 1, "timeout 0"),
             (|facts| settings(facts).keepalive_s = 0, "tcp-keepalive 20"),
             (|facts| facts.uses_watchdog = true, "600 seconds"),
-            (|facts| facts.blocked = 4_501, "maxclients"),
+            (|facts| facts.blocked_clients = 4_501, "maxclients"),
         ];
         for (fault, expected) in cases {
             let line = only_line(fault);
@@ -429,7 +433,7 @@ mod tests {
     #[test]
     fn problem_that_no_setting_fixes_is_reported_as_a_note() {
         let cases: [(Fault, &str); 4] = [
-            (|facts| facts.evicted = 1, "were evicted"),
+            (|facts| facts.evicted_locks = 1, "were evicted"),
             (|facts| facts.settings = None, "CONFIG is disabled"),
             (|facts| facts.has_event_db_bug = true, "9.1.2"),
             (|facts| facts.clock_step_ms = -1_001, "-1001 ms"),

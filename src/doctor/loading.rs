@@ -4,7 +4,7 @@
 //! module. So a module counts as dropped only if every such line is known to load another module.
 
 use super::advice::NOTE;
-use super::startup::Startup;
+use super::startup::StartupConfig;
 use module_api::{Context, call};
 use std::ffi::OsStr;
 use std::fs;
@@ -23,8 +23,8 @@ struct LoadedModule {
 }
 
 /// Returns a note for each of our modules that is loaded, and that the startup configuration would not load.
-pub(super) fn dropped_modules(ctx: Context<'_>, startup: &Startup) -> Vec<String> {
-    if !startup.unreadable.is_empty() || startup.may_miss_includes {
+pub(super) fn dropped_modules(ctx: Context<'_>, startup: &StartupConfig) -> Vec<String> {
+    if !startup.unreadable_sources.is_empty() || startup.may_miss_includes {
         return Vec::new();
     }
     let loaded = loaded_modules(ctx);
@@ -71,7 +71,7 @@ fn module_at<'m>(path: &Path, loaded: &'m [LoadedModule]) -> Option<&'m str> {
 
 /// The note must not contain "the loadmodule line of". Released versions of `redis-lock setup` look for those words to
 /// find a module that is loaded on the command line, and then add no line for it.
-fn note(module: &LoadedModule, startup: &Startup) -> String {
+fn note(module: &LoadedModule, startup: &StartupConfig) -> String {
     // The arguments are not printed, since a coordinator's can include a password.
     let arguments = if module.has_arguments {
         ", followed by the arguments that you gave to MODULE LOAD"

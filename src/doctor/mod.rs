@@ -18,9 +18,9 @@ pub(crate) use clock::SystemClocks;
 
 use super::locks::Locks;
 use super::{neighbours, outage};
-use advice::{AppendOnly, Facts, Settings};
+use advice::{AppendOnly, ServerFacts, ServerSettings};
 use module_api::Context;
-use startup::Startup;
+use startup::StartupConfig;
 
 /// The first line for a server without a problem. The CLI compares the whole line, so nothing may be appended.
 const HEALTHY: &str = "Nothing is wrong with this server for locks.";
@@ -45,9 +45,9 @@ const UNCOMPARED: [&str; 3] = ["replica-read-only", "timeout", "tcp-keepalive"];
 /// Builds the lines of `LOCK.DOCTOR`: first the problems, or [`HEALTHY`] if there are none, and then the informational
 /// notes.
 pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
-    let facts = facts(ctx, locks);
+    let facts = gather_facts(ctx, locks);
     let mut lines: Vec<String> = outage::describe(ctx, locks).into_iter().collect();
-    lines.extend(replicated::missing_commands(ctx));
+    lines.extend(replicated::missing_commands_warning(ctx));
     lines.extend(neighbours::unprotected_guards(ctx));
     lines.extend(neighbours::freezing_guards(ctx));
     lines.extend(advice::advice(&facts));
@@ -55,17 +55,21 @@ pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
     lines.extend(locks.hold_back.advice().map(|line| format!("{NOTE}{line}")));
     lines.extend(locks.deprecated.missing_coordinator(ctx));
 
-    let startup = Startup::read(ctx);
-    let mut running = settings(ctx, locks);
-    running.extend(read(ctx, &UNCOMPARED));
+    let startup = StartupConfig::read(ctx);
+    let mut running = reported_settings(ctx, locks);
+    running.extend(read_settings(ctx, &UNCOMPARED));
     lines.extend(loading::dropped_modules(ctx, &startup));
-    lines.extend(restart::unsaved(&startup, &running, facts.append_only));
+    lines.extend(restart::unsaved_setting_warnings(
+        &startup,
+        &running,
+        facts.append_only,
+    ));
     // Check whether a `replicaof` line would undo a failover at the next restart. Cluster nodes need no check, because
     // they read their role from the cluster's own configuration file.
     if facts.is_replicated() && !ctx.is_in_cluster() {
-        lines.extend(restart::fixed_role(&startup));
+        lines.extend(restart::replicaof_outside_main_file_notes(&startup));
     }
-    lines.extend(restart::repetitions(&startup));
+    lines.extend(restart::duplicated_directive_notes(&startup));
 
     let (notes, mut problems): (Vec<_>, Vec<_>) =
         lines.into_iter().partition(|line| line.starts_with(NOTE));
@@ -76,16 +80,16 @@ pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
 }
 
 /// The names and values of the settings that `LOCK.DOCTOR SETTINGS` reports. Settings that cannot be read are omitted.
-pub(crate) fn settings(ctx: Context<'_>, locks: &Locks) -> Vec<(&'static str, String)> {
+pub(crate) fn reported_settings(ctx: Context<'_>, locks: &Locks) -> Vec<(&'static str, String)> {
     let mut settings = vec![
         ("lock.max-ttl", locks.max_ttl_ms.to_string()),
         ("lock.quorum-max-ttl", locks.quorum_max_ttl_ms.to_string()),
     ];
-    settings.extend(read(ctx, &COMPARED));
+    settings.extend(read_settings(ctx, &COMPARED));
     settings
 }
 
-fn read(ctx: Context<'_>, names: &[&'static str]) -> Vec<(&'static str, String)> {
+fn read_settings(ctx: Context<'_>, names: &[&'static str]) -> Vec<(&'static str, String)> {
     let with_value = |&name| Some((name, ctx.try_setting(name)?));
     names.iter().filter_map(with_value).collect()
 }
@@ -93,27 +97,33 @@ fn read(ctx: Context<'_>, names: &[&'static str]) -> Vec<(&'static str, String)>
 /// The `starts-after-rewrite` entry of `LOCK.DOCTOR SETTINGS`: whether the server could restart with its data after
 /// `CONFIG REWRITE`. Tools need an explicit `yes`. They cannot rely on the absence of a warning, because older modules
 /// lack this check. The CLI reads the entry's name and its `yes`.
-pub(crate) fn next_start(ctx: Context<'_>, locks: &Locks) -> Option<(&'static str, String)> {
-    let starts = restart::starts_after_rewrite(&Startup::read(ctx), facts(ctx, locks).append_only)?;
+pub(crate) fn starts_after_rewrite_entry(
+    ctx: Context<'_>,
+    locks: &Locks,
+) -> Option<(&'static str, String)> {
+    let starts = restart::starts_after_rewrite(
+        &StartupConfig::read(ctx),
+        gather_facts(ctx, locks).append_only,
+    )?;
     let answer = if starts { "yes" } else { "no" };
     Some(("starts-after-rewrite", answer.to_owned()))
 }
 
-fn facts(ctx: Context<'_>, locks: &Locks) -> Facts {
+fn gather_facts(ctx: Context<'_>, locks: &Locks) -> ServerFacts {
     let number = |section, field| ctx.info(section, field)?.parse::<u64>().ok();
     let is_set = |section, field| number(section, field) > Some(0);
     let policy = ctx.info(c"memory", c"maxmemory_policy");
     let is_rewriting = is_set(c"persistence", c"aof_rewrite_in_progress")
         || is_set(c"persistence", c"aof_rewrite_scheduled");
-    Facts {
+    ServerFacts {
         // Use the settings instead of `Context::may_evict`. By default a replica does not evict, so that flag does not
         // show whether it would evict after a promotion.
         may_evict: is_set(c"memory", c"maxmemory") && policy.as_deref() != Some("noeviction"),
-        evicted: locks.engine.stats.evicted,
+        evicted_locks: locks.engine.stats.evicted,
         append_only: if !ctx.has_aof() {
             AppendOnly::Off
         } else if is_rewriting && !is_set(c"persistence", c"aof_base_size") {
-            AppendOnly::Beginning
+            AppendOnly::FirstRewrite
         } else {
             AppendOnly::On
         },
@@ -121,12 +131,12 @@ fn facts(ctx: Context<'_>, locks: &Locks) -> Facts {
         is_quorum_node: locks.is_quorum_node(),
         is_replica: ctx.is_replica(),
         is_writable_replica: ctx.is_writable_replica(),
-        replicas: number(c"replication", c"connected_slaves").unwrap_or(0),
+        replica_count: number(c"replication", c"connected_slaves").unwrap_or(0),
         needs_replicas: number(c"replication", c"min_slaves_good_slaves").is_some(),
         settings: server_settings(ctx),
         uses_watchdog: !locks.engine.watches.is_empty() || locks.engine.stats.watchdog_renewals > 0,
-        blocked: locks.engine.waits.blocked_len() as u64,
-        max_blocked: locks.engine.limits.blocked,
+        blocked_clients: locks.engine.waits.blocked_len() as u64,
+        max_blocked_clients: locks.engine.limits.blocked,
         has_event_db_bug: locks.subscriptions.has_event_db_bug,
         clock_step_ms: locks
             .loaded_at
@@ -134,9 +144,9 @@ fn facts(ctx: Context<'_>, locks: &Locks) -> Facts {
     }
 }
 
-fn server_settings(ctx: Context<'_>) -> Option<Settings> {
+fn server_settings(ctx: Context<'_>) -> Option<ServerSettings> {
     let number = |name| ctx.try_setting(name)?.parse().ok();
-    Some(Settings {
+    Some(ServerSettings {
         syncs_always: ctx.try_setting("appendfsync")? == "always",
         syncs_during_rewrite: ctx.try_setting("no-appendfsync-on-rewrite")? == "no",
         preloads_file: !ctx.setting("preload-file").is_empty(),

@@ -3,14 +3,14 @@
 //! Most findings are only notes, because the files or the command line may change before then.
 
 use super::advice::{AppendOnly, NOTE, SWITCH_ON};
-use super::startup::{Directive, Origin, Startup};
+use super::startup::{Directive, Origin, StartupConfig};
 use std::path::Path;
 
 /// The start of the note about an unsafe `CONFIG REWRITE`. Keep the text stable: the `redis-lock` CLI looks for it in
 /// the output of `LOCK.DOCTOR`.
 const REWRITE_BREAKS_START: &str = "Note: CONFIG REWRITE would keep this server from starting";
 
-/// The settings that [`unsaved`] compares with the startup configuration, each with its default value.
+/// The settings that [`unsaved_setting_warnings`] compares with the startup configuration, each with its default value.
 const PROTECTIONS: [(&str, &str); 11] = [
     ("appendonly", "no"),
     ("appendfsync", "everysec"),
@@ -30,15 +30,15 @@ const PROTECTIONS: [(&str, &str); 11] = [
 ///
 /// The CLI looks for notes that begin with "The module cannot read" or "A restart would undo", and for the phrase
 /// "cannot read its command line".
-pub(super) fn unsaved(
-    startup: &Startup,
+pub(super) fn unsaved_setting_warnings(
+    startup: &StartupConfig,
     running: &[(&str, String)],
     append_only: AppendOnly,
 ) -> Option<String> {
-    if !startup.unreadable.is_empty() {
+    if !startup.unreadable_sources.is_empty() {
         return Some(format!(
             "{NOTE}The module cannot read {}, and so cannot tell whether a restart keeps the settings.",
-            startup.unreadable.join(" or ")
+            startup.unreadable_sources.join(" or ")
         ));
     }
     let starts_with_file = startup.value("appendonly").map(str::to_lowercase);
@@ -50,7 +50,7 @@ pub(super) fn unsaved(
     }
     // Do not advise saving the settings yet. A restart with `appendonly yes` before the first AOF is complete would
     // lose data.
-    if append_only == AppendOnly::Beginning {
+    if append_only == AppendOnly::FirstRewrite {
         return None;
     }
     let unsaved: Vec<String> = PROTECTIONS
@@ -78,7 +78,7 @@ pub(super) fn unsaved(
 }
 
 /// Looks for the value of a `lock.*` setting among the arguments of the `loadmodule` lines.
-fn load_argument<'s>(startup: &'s Startup, name: &str) -> Option<&'s str> {
+fn load_argument<'s>(startup: &'s StartupConfig, name: &str) -> Option<&'s str> {
     let name = name.strip_prefix("lock.")?;
     let modules = startup.directives.iter();
     modules
@@ -94,8 +94,8 @@ fn load_argument<'s>(startup: &'s Startup, name: &str) -> Option<&'s str> {
 /// back the old role, because `CONFIG REWRITE` changes only the main file.
 ///
 /// The CLI looks for notes that begin with "replicaof is set", and for "replicaof is set on the command line".
-pub(super) fn fixed_role(startup: &Startup) -> Vec<String> {
-    let lines = elsewhere(startup).filter(|(line, _)| line.name == "replicaof");
+pub(super) fn replicaof_outside_main_file_notes(startup: &StartupConfig) -> Vec<String> {
+    let lines = directives_outside_main_file(startup).filter(|(line, _)| line.name == "replicaof");
     lines
         .map(|(_, place)| {
             format!(
@@ -108,15 +108,18 @@ pub(super) fn fixed_role(startup: &Startup) -> Vec<String> {
 
 /// Returns a note for each `loadmodule` or `user` directive outside the main configuration file, if there is a main
 /// file. `CONFIG REWRITE` copies these directives into the main file, and the duplicate keeps the server from starting.
-pub(super) fn repetitions(startup: &Startup) -> Vec<String> {
+pub(super) fn duplicated_directive_notes(startup: &StartupConfig) -> Vec<String> {
     let mut lines = Vec::new();
-    for (line, place) in elsewhere(startup) {
-        let Some(what) = allowed_once(line).filter(|_| startup.main_file.is_some()) else {
+    for (line, place) in directives_outside_main_file(startup) {
+        let Some(what) = describe_if_unrepeatable(line).filter(|_| startup.main_file.is_some())
+        else {
             continue;
         };
         let mut directives = startup.directives.iter();
-        let is_twice = directives
-            .any(|own| own.origin == Origin::MainFile && allowed_once(own) == allowed_once(line));
+        let is_twice = directives.any(|own| {
+            own.origin == Origin::MainFile
+                && describe_if_unrepeatable(own) == describe_if_unrepeatable(line)
+        });
         lines.push(if is_twice {
             format!(
                 "{NOTE}{what} is in the main configuration file, and also {place}. The server does not start \
@@ -133,16 +136,21 @@ pub(super) fn repetitions(startup: &Startup) -> Vec<String> {
 }
 
 /// Whether the server would start again with its data after `CONFIG REWRITE`, if the module can tell.
-pub(super) fn starts_after_rewrite(startup: &Startup, append_only: AppendOnly) -> Option<bool> {
-    if append_only == AppendOnly::Beginning || !repetitions(startup).is_empty() {
+pub(super) fn starts_after_rewrite(
+    startup: &StartupConfig,
+    append_only: AppendOnly,
+) -> Option<bool> {
+    if append_only == AppendOnly::FirstRewrite || !duplicated_directive_notes(startup).is_empty() {
         return Some(false);
     }
-    (startup.main_file.is_some() && startup.unreadable.is_empty()).then_some(true)
+    (startup.main_file.is_some() && startup.unreadable_sources.is_empty()).then_some(true)
 }
 
 /// The directives outside the main file, each with a description of its origin. The CLI looks for the words "on the
 /// command line".
-fn elsewhere(startup: &Startup) -> impl Iterator<Item = (&Directive, &'static str)> {
+fn directives_outside_main_file(
+    startup: &StartupConfig,
+) -> impl Iterator<Item = (&Directive, &'static str)> {
     startup
         .directives
         .iter()
@@ -158,7 +166,7 @@ fn elsewhere(startup: &Startup) -> impl Iterator<Item = (&Directive, &'static st
 ///
 /// The CLI looks for notes that begin with "the loadmodule line" or "the user". `redis-lock setup` also looks for "the
 /// loadmodule line of FILE", followed by a space, and adds no line for a module that is on the command line.
-fn allowed_once(line: &Directive) -> Option<String> {
+fn describe_if_unrepeatable(line: &Directive) -> Option<String> {
     let first = line.values.first()?;
     match line.name.as_str() {
         "loadmodule" => Some(format!(

@@ -29,20 +29,20 @@ pub(super) struct Directive {
 }
 
 #[derive(Default)]
-pub(crate) struct Startup {
+pub(crate) struct StartupConfig {
     /// The path of the main configuration file, if the server has one.
     pub(super) main_file: Option<String>,
     /// The directives in the order in which the server applies them, with each `include` expanded in place.
     pub(super) directives: Vec<Directive>,
     /// The names of the sources that could not be read.
-    pub(super) unreadable: Vec<String>,
-    /// Whether an `include` with a relative wildcard matched no file. It may have matched some in the directory in which
-    /// the server started.
+    pub(super) unreadable_sources: Vec<String>,
+    /// Whether an `include` with a relative wildcard matched no file. It may have matched some in the directory in
+    /// which the server started.
     pub(super) may_miss_includes: bool,
     files_read: usize,
 }
 
-impl Startup {
+impl StartupConfig {
     pub(crate) fn read(ctx: Context<'_>) -> Self {
         let file = ctx.info(c"server", c"config_file").unwrap_or_default();
         // `args_os` works even though the server overwrites its original arguments to set the process title, because
@@ -62,17 +62,21 @@ impl Startup {
         // An empty list means that the command line is unavailable. The module is a shared library, and on Linux only
         // glibc passes the process's arguments to shared libraries.
         if arguments.is_empty() {
-            // The CLI looks for "cannot read its command line", which `restart::unsaved` builds from these words.
-            startup.unreadable.push("its command line".to_owned());
+            // The CLI looks for "cannot read its command line", which `restart.rs` builds from these words.
+            startup
+                .unreadable_sources
+                .push("its command line".to_owned());
         }
         if arguments.iter().any(|word| word == "-") {
-            startup.unreadable.push("its standard input".to_owned());
+            startup
+                .unreadable_sources
+                .push("its standard input".to_owned());
         }
         for option in arguments.chunk_by(|_, next| !next.starts_with("--")) {
             if let [first, values @ ..] = option
                 && let Some(first) = first.strip_prefix("--")
             {
-                let words = [split(first).as_slice(), values].concat();
+                let words = [split_words(first).as_slice(), values].concat();
                 startup.add(words, Origin::CommandLine);
             }
         }
@@ -101,7 +105,7 @@ impl Startup {
         match words.first() {
             Some(pattern) if name == "include" => {
                 let pattern = Path::new(pattern);
-                let paths = expand(pattern);
+                let paths = expand_include_pattern(pattern);
                 self.may_miss_includes |= paths.is_empty() && pattern.is_relative();
                 for path in paths {
                     self.add_file(&path, Origin::IncludedFile);
@@ -118,12 +122,12 @@ impl Startup {
     fn add_file(&mut self, path: &Path, origin: Origin) {
         self.files_read += 1;
         let Some(text) = (self.files_read <= MAX_FILES).then(|| text(path)).flatten() else {
-            self.unreadable.push(path.display().to_string());
+            self.unreadable_sources.push(path.display().to_string());
             return;
         };
         for line in text.lines() {
             if !line.trim_start().starts_with('#') {
-                self.add(split(line), origin);
+                self.add(split_words(line), origin);
             }
         }
     }
@@ -142,7 +146,7 @@ fn text(path: &Path) -> Option<String> {
 
 /// Expands an `include` pattern whose only wildcard is one `*` in the file name, such as `conf.d/*.conf`. Any other
 /// path is returned unchanged, so an unsupported pattern is later reported as an unreadable file.
-fn expand(pattern: &Path) -> Vec<PathBuf> {
+fn expand_include_pattern(pattern: &Path) -> Vec<PathBuf> {
     let name = pattern.file_name().unwrap_or_default().to_string_lossy();
     let Some((start, end)) = name
         .split_once('*')
@@ -165,7 +169,7 @@ fn expand(pattern: &Path) -> Vec<PathBuf> {
 
 /// Splits a configuration line into words, and removes their quotes. Escape sequences are not decoded, since the values
 /// that the module checks normally contain none.
-fn split(line: &str) -> Vec<String> {
+fn split_words(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut rest = line.trim_start();
     while let Some(first) = rest.chars().next() {
@@ -185,7 +189,7 @@ mod tests {
 
     #[test]
     fn quotes_keep_a_word_together() {
-        assert_eq!(split(" a  \"b c\"\t'' 'd"), ["a", "b c", "", "d"]);
+        assert_eq!(split_words(" a  \"b c\"\t'' 'd"), ["a", "b c", "", "d"]);
     }
 
     #[test]
@@ -196,7 +200,7 @@ mod tests {
             "3",
             "--MIN-slaves-max-lag 4",
         ];
-        let startup = Startup::new("", &words.map(str::to_owned));
+        let startup = StartupConfig::new("", &words.map(str::to_owned));
         assert_eq!(startup.value("min-replicas-max-lag"), Some("4"));
         assert_eq!(startup.value("port"), None);
     }

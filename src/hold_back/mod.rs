@@ -14,7 +14,7 @@ mod note;
 pub(crate) use departures::Departures;
 
 use crate::clock::monotonic_clock;
-use crate::doctor::startup::Startup;
+use crate::doctor::startup::StartupConfig;
 use crate::error::Error;
 use lock::time::MonotonicMillis;
 use module_api::{Context, Filter, Incoming, Module};
@@ -179,7 +179,7 @@ impl HoldBack {
         if self.saved_zero != SavedZero::Unchecked {
             return false;
         }
-        if self.priority > 0 && Startup::read(ctx).rewritten_value(PRIORITY) == Some("0") {
+        if self.priority > 0 && StartupConfig::read(ctx).rewritten_value(PRIORITY) == Some("0") {
             self.apply(ctx, self.priority);
             return true;
         }

@@ -2,7 +2,7 @@
 //!
 //! If `CONFIG` is disabled or renamed, each duration falls back to the longer of its default and its startup value.
 
-use crate::doctor::startup::Startup;
+use crate::doctor::startup::StartupConfig;
 use lock::failover::Timing;
 use module_api::Context;
 use std::sync::OnceLock;
@@ -50,7 +50,7 @@ fn number(ctx: Context<'_>, name: &str, assumed: u64) -> u64 {
     static WRITTEN: OnceLock<[(&str, Option<u64>); NUMBERS.len()]> = OnceLock::new();
     ctx.setting(name).parse().unwrap_or_else(|_| {
         let written = WRITTEN.get_or_init(|| {
-            let startup = Startup::read(ctx);
+            let startup = StartupConfig::read(ctx);
             NUMBERS.map(|each| (each, startup.value(each).and_then(|text| text.parse().ok())))
         });
         let written = written.iter().find(|(each, _)| *each == name);
