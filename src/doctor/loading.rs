@@ -5,7 +5,7 @@
 
 use super::advice::NOTE;
 use super::startup::StartupConfig;
-use module_api::{Context, call};
+use module_api::{Context, Value, call};
 use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
@@ -19,7 +19,8 @@ struct LoadedModule {
     name: String,
     /// The path as it was given to `loadmodule` or `MODULE LOAD`.
     path: PathBuf,
-    has_arguments: bool,
+    /// The load arguments. Those of our modules are names and numbers, and so hold no secret.
+    arguments: Vec<String>,
 }
 
 /// Returns a note for each of our modules that is loaded, and that the startup configuration would not load.
@@ -46,13 +47,14 @@ pub(super) fn dropped_modules(ctx: Context<'_>, startup: &StartupConfig) -> Vec<
 /// The reply to `MODULE LIST`. Empty if that command is disabled or renamed.
 fn loaded_modules(ctx: Context<'_>) -> Vec<LoadedModule> {
     let reply = call(ctx, c"MODULE", c"", &[b"LIST"]);
+    let text = |value: &Value| String::from_utf8_lossy(value.text()).into_owned();
     // Each entry alternates field names and values, for `name`, `ver`, `path` and `args`.
     let entries = reply.items().iter();
     entries
         .map(|entry| LoadedModule {
-            name: String::from_utf8_lossy(entry.item(1).text()).into_owned(),
+            name: text(entry.item(1)),
             path: OsStr::from_bytes(entry.item(5).text()).into(),
-            has_arguments: !entry.item(7).items().is_empty(),
+            arguments: entry.item(7).items().iter().map(text).collect(),
         })
         .collect()
 }
@@ -72,16 +74,11 @@ fn module_at<'m>(path: &Path, loaded: &'m [LoadedModule]) -> Option<&'m str> {
 /// The note must not contain "the loadmodule line of". Released versions of `redis-lock setup` look for those words to
 /// find a module that is loaded on the command line, and then add no line for it.
 fn note(module: &LoadedModule, startup: &StartupConfig) -> String {
-    // The arguments are not printed, since a coordinator's can include a password.
-    let arguments = if module.has_arguments {
-        ", followed by the arguments that you gave to MODULE LOAD"
-    } else {
-        ""
-    };
     let path = quoted(&path_for_startup(&module.path));
+    let words = [&[path], module.arguments.as_slice()].concat().join(" ");
     let remedy = match &startup.main_file {
-        Some(file) => format!("Add this line to {file}{arguments}: loadmodule {path}"),
-        None => format!("Add this to the command line{arguments}: --loadmodule {path}"),
+        Some(file) => format!("Add this line to {file}: loadmodule {words}"),
+        None => format!("Add this to the command line: --loadmodule {words}"),
     };
     format!(
         "{NOTE}A restart will drop the {} module, since neither the configuration files nor the command line load it. \

@@ -1,8 +1,8 @@
 //! Recognises `LOCK.DOCTOR` lines by their wording, for `setup` and for the doctor's checks of configuration files.
 //!
 //! Released modules report these facts only as English text, so the patterns here must match the wording of every
-//! release. The tests below contain the lines of earlier releases, and `tests/server/compatibility/doctor_words.rs` pins
-//! those of the current module. Add a phrase there when the CLI starts to read it.
+//! release. The tests below contain the lines of earlier releases, and `tests/server/compatibility/doctor_words.rs`
+//! pins those of the current module. Add a phrase there when the CLI starts to read it.
 
 use std::ffi::OsStr;
 

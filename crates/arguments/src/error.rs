@@ -56,8 +56,8 @@ fn unit_of(argument: &str) -> &'static str {
     }
 }
 
-/// Returns the hint on where `argument` belongs, or an empty string. A TTL that is not a number is often an owner in the
-/// wrong place, or an option of `SET` such as `NX` or `PX`. Every command takes its TTL after the owner.
+/// Returns the hint on where `argument` belongs, or an empty string. A TTL that is not a number is often an owner in
+/// the wrong place, or an option of `SET` such as `NX` or `PX`. Every command takes its TTL after the owner.
 fn place_of(argument: &str) -> &'static str {
     match argument {
         "ttl" => ", as a plain number right after the owner",

@@ -87,10 +87,11 @@ on_every_server! {
 
         let server = Server::build(flavour).without_coordinator().start();
         let path = coordinator_path();
-        assert_eq!(server.call(("MODULE", "LOAD", path.to_str().unwrap(), "password", "secret")), "OK");
+        assert_eq!(server.call(("MODULE", "LOAD", path.to_str().unwrap(), "node-timeout", "777")), "OK");
         let note = only_note(&server);
-        assert!(note.contains("the quorum module") && note.contains("the arguments that you gave"), "{note}");
-        assert!(!note.contains("secret"), "{note}");
+        assert!(note.contains("the quorum module"), "{note}");
+        follow(&note);
+        assert_eq!(server.restart().call("CONFIG GET quorum.node-timeout").items()[1], "777");
     }
 
     fn doctor_gives_no_note_if_the_configuration_may_load_the_module(flavour) needs(own_config) {
