@@ -310,7 +310,7 @@ on_servers! {
 
         set_node_timeout(2_000);
         // The advice names a time, and no command shows when it is over.
-        thread::sleep(Duration::from_millis(4 * 2_000));
+        thread::sleep(Duration::from_secs(4 * 2));
         redis_lock(old, "failover").succeeds();
         assert_eq!(new.info("replication")["role"], "master");
     }
