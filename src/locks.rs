@@ -1,6 +1,7 @@
 //! The module's in-memory state. The locks themselves are in the keyspace.
 
 use super::deprecated::state::DeprecatedSettings;
+use super::doctor::SystemClocks;
 use super::events::Subscriptions;
 use super::eviction::EvictionMonitor;
 use super::guardable::GuardableCommands;
@@ -10,7 +11,6 @@ use super::neighbours::OtherModules;
 use super::quiet::QuietTimes;
 use super::waiter::BlockedClient;
 use lock::engine::Engine;
-use lock::time::Now;
 use module_api::Context;
 use quorum::node::Node;
 
@@ -51,7 +51,7 @@ pub(crate) struct Locks {
     pub(crate) eviction: EvictionMonitor,
     pub(crate) memory_guard: MemoryGuard<Self>,
     /// When the module was loaded.
-    pub(crate) loaded_at: Now,
+    pub(crate) loaded_at: Option<SystemClocks>,
 }
 
 impl Locks {

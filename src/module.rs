@@ -3,7 +3,8 @@
 use super::clock::{clocks, monotonic_clock};
 use super::commands::{COMMANDS, node};
 use super::deprecated;
-use super::doctor::replicated::missing_commands;
+use super::doctor::SystemClocks;
+use super::doctor::replicated::missing_commands_warning;
 use super::error::Error;
 use super::events::{ExternalChange, NeededSubscriptions};
 use super::info;
@@ -43,11 +44,11 @@ impl Module for Locks {
     fn loaded(&mut self, ctx: Context<'_>) -> Result<(), String> {
         self.subscriptions.subscribe_permanent::<Self>(ctx)?;
         deprecated::settings::on_event(ctx, self, &Event::ModuleLoaded);
-        self.loaded_at = clocks();
+        self.loaded_at = Some(SystemClocks::read());
         self.settings_changed(ctx);
         self.begin_quiet_after_start(ctx);
         self.hold_back.resume_from_note::<Self>(ctx);
-        if let Some(objection) = missing_commands(ctx) {
+        if let Some(objection) = missing_commands_warning(ctx) {
             ctx.warn(&format!("redis-lock: {objection}"));
         }
         Ok(())

@@ -14,7 +14,7 @@ mod note;
 pub(crate) use departures::LeavingReplicas;
 
 use crate::clock::monotonic_clock;
-use crate::doctor::startup::Startup;
+use crate::doctor::startup::StartupConfig;
 use crate::error::Error;
 use lock::time::MonotonicMillis;
 use module_api::{Context, Filter, Incoming, Module};
@@ -189,7 +189,8 @@ impl HoldBack {
         if self.zero_priority_in_config != ZeroPriorityInConfig::Unchecked {
             return false;
         }
-        if self.configured_priority > 0 && Startup::read(ctx).rewritten_value(PRIORITY) == Some("0")
+        if self.configured_priority > 0
+            && StartupConfig::read(ctx).rewritten_value(PRIORITY) == Some("0")
         {
             self.set_priority_or_warn(ctx, self.configured_priority);
             return true;

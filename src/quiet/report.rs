@@ -118,6 +118,7 @@ impl QuietReport {
         let reason = self.reason(quiet);
         (reason != QuietReason::NotQuiet).then(|| {
             let (time, why) = (time_left(quiet, " more"), self.explain(reason, quiet));
+            // The CLI looks for the words before the colon, and for "it is quiet for".
             format!("This server grants no locks now: it is quiet{time}, since {why}")
         })
     }
