@@ -13,6 +13,59 @@ use crate::pages::files_in;
 /// them as errors.
 const OTHER_FORMS: [&str; 3] = ["][", "href=", "src="];
 
+/// The words that can stand between a quoted heading and the name of its page.
+const HEADING_IN_PAGE: [&str; 4] = [
+    "\" in ",
+    "\" in its ",
+    "\" in the manual's ",
+    "\" in the package's ",
+];
+
+/// How many lines before the name of a page can hold the start of the heading that is cited with it.
+const CONTEXT_LINES: usize = 2;
+
+/// The pages and headings that the messages and shipped files of a release cite. Installed programs and copied
+/// configuration files keep citing them, so never remove an entry.
+const CITED_BY_RELEASES: [(&str, &[&str]); 20] = [
+    ("clients/java/REFERENCE.md", &["Kotlin coroutines"]),
+    ("docs/cluster.md", &[]),
+    ("docs/compatibility.md", &[]),
+    ("docs/jobs.md", &[]),
+    ("docs/operations.md", &[]),
+    ("docs/setup.md", &[]),
+    ("docs/operate/append-only.md", &[]),
+    ("docs/operate/best-effort.md", &["Leave the strict level"]),
+    ("docs/operate/cluster.md", &[]),
+    ("docs/operate/deployment.md", &[]),
+    (
+        "docs/operate/failures.md",
+        &["Choose a level", "The settings", "Which layout to choose"],
+    ),
+    ("docs/operate/monitoring.md", &[]),
+    (
+        "docs/operate/operations.md",
+        &[
+            "A renamed command",
+            "A shared folder",
+            "Access",
+            "When a restart would lose data",
+        ],
+    ),
+    ("docs/operate/quorum.md", &["Restarts"]),
+    ("docs/operate/quorum-operations.md", &["Change the nodes"]),
+    (
+        "docs/operate/setup.md",
+        &["Enable the stop hook", "Lines for a template"],
+    ),
+    (
+        "docs/operate/upgrade.md",
+        &["From an old release", "Replicas without the hook"],
+    ),
+    ("docs/reference/cli.md", &[]),
+    ("docs/reference/commands.md", &[]),
+    ("docs/reference/compatibility.md", &[]),
+];
+
 /// The text of each file, by its path from the root. A binary file has an empty text.
 struct Project(BTreeMap<String, String>);
 
@@ -94,9 +147,42 @@ fn resolve(page: &str, link: &str) -> Option<String> {
     Some(parts.join("/"))
 }
 
-/// Finds the project's pages that `line` mentions in plain text rather than in a link. Returns the path and anchor of
-/// each. The anchor is empty unless a section is named, as `page.md#the-heading` or as `"The heading" in page.md`.
-fn mentions(line: &str) -> Vec<(&str, String)> {
+/// Removes the escapes of quotes in string literals, and of hyphens in man pages.
+fn unescape(line: &str) -> String {
+    line.replace("\\\"", "\"").replace("\\-", "-")
+}
+
+/// Joins `lines` into the text that a reader sees, by removing the syntax that continues a comment or a string literal
+/// on the next line.
+fn join(lines: &[&str]) -> String {
+    let mut joined = String::new();
+    for line in lines {
+        let line = line.trim().trim_start_matches(['#', '/', '!', '*', '+']);
+        let line = line.trim_start();
+        // A literal that ends one line and a literal that starts the next are parts of one message.
+        let open_end = joined.trim_end_matches([' ', '+', ',', '\\']);
+        let open_end = open_end.strip_suffix('"').filter(|s| !s.ends_with('\\'));
+        let open_start = line.strip_prefix('f').unwrap_or(line).strip_prefix('"');
+        joined = match (open_end, open_start) {
+            (Some(end), Some(start)) => format!("{} {}", end.trim_end(), start.trim_start()),
+            _ => format!("{} {line}", joined.trim_end_matches([' ', '\\'])),
+        };
+    }
+    unescape(&joined)
+}
+
+/// The heading that `text` cites at its end, as in `see "The heading" in the manual's `.
+fn cited_heading(text: &str) -> Option<&str> {
+    let text = text.trim_end_matches('`');
+    let mut forms = HEADING_IN_PAGE.iter();
+    let quoted = forms.find_map(|form| text.strip_suffix(form))?;
+    quoted.rsplit('"').next()
+}
+
+/// Finds the project's pages that `line` mentions in plain text rather than in a link, except in its first `skip`
+/// occurrences of `.md`. Returns the path and anchor of each. The anchor is empty unless a section is named, as
+/// `page.md#the-heading` or in one of the forms of [`HEADING_IN_PAGE`].
+fn mentions(line: &str, skip: usize) -> Vec<(&str, String)> {
     let is_in_path = |char: char| char.is_ascii_alphanumeric() || "-_./$".contains(char);
     let is_in_anchor = |char: char| char.is_alphanumeric() || "-_".contains(char);
     let mention = |(at, extension): (usize, &str)| {
@@ -108,14 +194,15 @@ fn mentions(line: &str) -> Vec<(&str, String)> {
         if is_pattern || is_elsewhere || before.ends_with("](") || after.starts_with(is_in_anchor) {
             return None;
         }
-        if let Some(quoted) = before.trim_end_matches('`').strip_suffix("\" in ") {
-            return Some((path, anchor_of(quoted.rsplit('"').next()?)));
+        if let Some(heading) = cited_heading(before) {
+            return Some((path, anchor_of(heading)));
         }
         let anchor = after.strip_prefix('#').unwrap_or("");
         let anchor = anchor.split(|char| !is_in_anchor(char)).next()?;
         Some((path, anchor.to_owned()))
     };
-    line.match_indices(".md").filter_map(mention).collect()
+    let extensions = line.match_indices(".md").skip(skip);
+    extensions.filter_map(mention).collect()
 }
 
 impl Project {
@@ -173,10 +260,21 @@ impl Project {
     }
 
     fn check_mentions(&self, file: &str, text: &str, broken: &mut Vec<String>) {
-        let lines = (1..).zip(text.lines());
-        for (number, line) in lines.filter(|(_, line)| line.contains(".md")) {
-            // Man pages write a hyphen as `\-`, so remove that escape first.
-            for (path, anchor) in mentions(&line.replace("\\-", "-")) {
+        let lines: Vec<&str> = text.lines().collect();
+        for (index, line) in lines.iter().enumerate() {
+            let number = index + 1;
+            if ["manual's {", "manual's $", "manual's %"]
+                .iter()
+                .any(|placeholder| line.contains(placeholder))
+            {
+                broken.push(format!("{file}:{number}: write out the page's name"));
+            }
+            if !line.contains(".md") {
+                continue;
+            }
+            let joined = join(&lines[index.saturating_sub(CONTEXT_LINES)..=index]);
+            let in_earlier_lines = joined.matches(".md").count() - line.matches(".md").count();
+            for (path, anchor) in mentions(&joined, in_earlier_lines) {
                 if !self.has_mentioned(path, &anchor) {
                     let place = format!("{file}:{number}: {path}#{anchor}");
                     broken.push(place.trim_end_matches('#').to_owned());
@@ -201,10 +299,50 @@ impl Project {
 #[test]
 fn all_links_point_to_existing_files_and_headings() {
     let mut project = Project::read();
-    // Ignore the text of this file, since the test below contains broken links on purpose.
+    // Ignore the text of this file, since the tests below contain broken links on purpose.
     project.0.get_mut("tests/docs/links.rs").unwrap().clear();
     let broken = project.broken();
     assert!(broken.is_empty(), "broken:\n{}", broken.join("\n"));
+}
+
+#[test]
+fn pages_and_headings_that_releases_cite_still_exist() {
+    let project = Project::read();
+    for (page, headings) in CITED_BY_RELEASES {
+        assert!(project.has(page, ""), "a release cites {page}");
+        for heading in headings {
+            let is_there = project.has(page, &anchor_of(heading));
+            assert!(is_there, "a release cites {heading:?} in {page}");
+        }
+    }
+}
+
+#[test]
+fn a_cited_heading_is_checked_in_each_form_of_a_message() {
+    const PAGE: &str = "# Title\n## Two words\n";
+    let forms = [
+        r#""See \"Two words\" in the manual's a-b.md.""#,
+        r#""See the manual's a-b.md, and \"Two words\" in its a-b.md.""#,
+        r#""see \"Two words\" in the package's a-b.md""#,
+        "\"See \\\"Two \\\n     words\\\" in the manual's a-b.md\"",
+        "\"See \\\"Two words\\\" \\\n     in the manual's \\\n     a-b.md\"",
+        "\"See \\\"Two\"\n    + \" words\\\" in the manual's a-b.md\"",
+        "\"See \\\"Two \" +\n    \"words\\\" in the manual's a-b.md\"",
+        "f\"See \\\"Two \"\n    f\"words\\\" in the manual's a-b.md\"",
+        "echo \"See \\\"Two words\\\" in\" \\\n  \"the manual's a-b.md\"",
+        "# \"Two words\" in the manual's\n# a-b.md says how.",
+        "/// See \"Two\n/// words\" in `docs/a-b.md`.",
+        " * See \"Two words\"\n * in docs/a-b.md.\n * So does a-b.md.",
+        "See \"Two words\" in\n/usr/share/doc/redis\\-lock/docs/a\\-b.md",
+    ];
+    for form in forms {
+        for (text, count) in [(form.to_owned(), 0), (form.replace("Two", "Other"), 1)] {
+            let files = [("docs/a-b.md", PAGE), ("x", &text)];
+            let files = files.map(|(path, text)| (path.to_owned(), text.to_owned()));
+            let broken = Project(files.into()).broken();
+            assert_eq!(broken.len(), count, "{text}: {broken:?}");
+        }
+    }
 }
 
 #[test]
@@ -226,6 +364,8 @@ fn each_kind_of_broken_link_is_found() {
         ("x.yaml", "summary: see gone.md or a-b.md#gone", 2),
         ("x.conf", "# See \"Twice\" in docs/a-b.md.", 0),
         ("x.conf", "# See \"Gone\" in docs/a-b.md.", 1),
+        ("x.rs", r#""\"{heading}\" in the manual's a-b.md""#, 1),
+        ("x.rs", r#""\"Twice\" in the manual's {page}""#, 1),
         ("x.1", "/usr/share/doc/redis\\-lock/docs/a\\-b.md", 0),
         ("x.1", "/usr/share/doc/redis\\-lock/docs/gone.md", 1),
         ("x.sh", "cp *.md $from/a-b.md hashlib.md5", 0),
