@@ -24,6 +24,12 @@ fn name_of(command: &str) -> &str {
     command.split(' ').next().unwrap()
 }
 
+/// The text of the list item `- label: text` in `section`.
+fn list_item<'a>(section: &'a str, label: &str) -> Option<&'a str> {
+    let start = format!("- {label}: ");
+    section.lines().find_map(|line| line.strip_prefix(&start))
+}
+
 on_every_server! {
     /// The documented syntax, summary, complexity and ACL categories of the commands match what the server reports.
     fn command_reference_matches_lock_help_and_command_metadata(flavour) {
@@ -44,9 +50,8 @@ on_every_server! {
 
             let docs = server.call(("COMMAND", "DOCS", name));
             let complexity = docs.items()[1].field("complexity").as_text().to_owned();
-            let row = text.lines().find(|line| line.starts_with(&format!("| [{name}](")));
-            let row = row.unwrap_or_else(|| panic!("no row for {name}"));
-            assert!(row.ends_with(&format!("| {complexity} |")), "{row}: {complexity}");
+            assert_eq!(list_item(section, "Complexity"), Some(complexity.as_str()), "{name}");
+            assert!(text.contains(&format!("\n| [{name}](#")), "no row for {name}");
 
             let info = server.call(("COMMAND", "INFO", name));
             let categories: Vec<String> = info.items()[0].items()[6]
@@ -57,10 +62,9 @@ on_every_server! {
             // Redis 7.0 has no ACL categories for module commands.
             assert_eq!(categories.is_empty(), !flavour.at_least_7_2());
             let own = if flavour.has_lock_category() { "" } else { " `@lock`" };
-            let listed = row.split(" | ").nth(2).unwrap();
             if !categories.is_empty() {
-                // The heading of the column names `@lock` for all commands.
-                assert_eq!(format!("{listed} `@lock`"), categories.join(" ") + own, "{name}");
+                let reported = categories.join(" ") + own;
+                assert_eq!(list_item(section, "ACL categories"), Some(reported.as_str()), "{name}");
             }
         }
     }
