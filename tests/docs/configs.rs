@@ -1,11 +1,11 @@
-//! Starts servers with the `conf` blocks and with `redis.conf.example`.
+//! Starts servers with the `conf` blocks and with `redis.conf.example`, and creates users with the `acl` blocks.
 
 use std::fs;
 
-use testkit::{Flavour, Server, on_every_server, root};
+use testkit::{Flavour, Raw, Sentinels, Server, on_every_server, root};
 
 use crate::loopback;
-use crate::pages::blocks_in;
+use crate::pages::{Page, blocks_in};
 
 /// Parses the lines of a configuration file into names and values, skipping comments and empty lines.
 pub(crate) fn settings<'a>(lines: impl IntoIterator<Item = &'a str>) -> Vec<(&'a str, &'a str)> {
@@ -57,6 +57,25 @@ on_every_server! {
         for block in blocks_in("conf") {
             start_with(&settings(block.lines.iter().map(String::as_str)), flavour);
         }
+    }
+
+    /// The rules are taken from the page's source without any unescaping, as by somebody who reads the installed file.
+    fn each_acl_block_creates_a_user_on_its_kind_of_server(flavour) needs(own_config, plaintext) {
+        let server = Server::build(flavour).without_coordinator().start();
+        let coordinator = Server::build(flavour).coordinator_only().start();
+        let sentinels = Sentinels::watch(flavour, server.port(), &[]);
+        let page = Page::read("docs/operate/operations.md");
+        let mut tried = 0;
+        for (kind, port) in [("server", server.port()), ("coordinator", coordinator.port()), ("Sentinel", sentinels.ports()[0])] {
+            let text = page.text.split("\n#").find(|it| it.starts_with(&format!("## On a {kind}\n")));
+            let section = Page { path: page.path.clone(), text: text.unwrap().to_owned() };
+            let mut client = Raw::connect(port).unwrap();
+            for rules in section.blocks().into_iter().map(|block| block.lines.join(" ")) {
+                assert_eq!(client.call(format!("ACL SETUSER user{tried} on >password {rules}")), "OK", "{kind}: {rules}");
+                tried += 1;
+            }
+        }
+        assert_eq!(tried, blocks_in("acl").len());
     }
 
     /// A server starts with `redis.conf.example`. The test first uncomments `notify-keyspace-events` and the modules'

@@ -16,7 +16,8 @@ const RUNBOOKS: &[&str] = &[
 
 #[test]
 fn every_fenced_block_has_a_language_that_is_tested() {
-    const KNOWN: [&str; 9] = [
+    const KNOWN: [&str; 10] = [
+        "acl",
         "conf",
         "mermaid",
         "redis",

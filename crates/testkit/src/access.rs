@@ -4,17 +4,15 @@ use std::fs;
 
 use crate::root;
 
-/// The ACL rules for `role` in the guide's "Access" table. `on` selects the column: server, coordinator or Sentinel.
+/// The ACL rules of `role` in the guide's section "Access". `on` selects the subsection: server, coordinator or Sentinel.
 pub fn documented_rules(role: &str, on: &str) -> String {
     let page = fs::read_to_string(root().join("docs/operate/operations.md")).expect("the guide");
-    let (_, section) = page.split_once("\n## Access\n").expect("the section");
-    let row = |name: &str| {
-        let start = format!("| {name} |");
-        let line = section.lines().find(|line| line.starts_with(&start));
-        line.expect("the role").split(" |").map(str::trim)
-    };
-    let mut cells = row("role").zip(row(role));
-    let cell = cells.find(|(column, _)| *column == format!("on a {on}"));
-    let (_, rules) = cell.expect("the column");
-    rules.trim_matches('`').replace("\\|", "|")
+    let heading = format!("\n### On a {on}\n");
+    let (_, rest) = page.split_once(&heading).expect("the subsection");
+    let (section, _) = rest.split_once("\n#").expect("the next heading");
+    let label = format!("\n**{role}**");
+    let (_, rest) = section.split_once(&label).expect("the role");
+    let (_, rest) = rest.split_once("\n```acl\n").expect("the role's block");
+    let (rules, _) = rest.split_once("\n```").expect("the block's end");
+    rules.to_owned()
 }
