@@ -10,6 +10,7 @@ use crate::pages::{Block, Page};
 use crate::sessions::{Scene, play};
 
 const READMES: [&str; 2] = ["README.md", "README.zh-CN.md"];
+const INSTALL_PAGES: [&str; 2] = ["docs/operate/install.md", "docs/zh-CN/install.md"];
 
 /// The first block of a page in this language.
 fn first_block(page: &str, language: &str) -> Block {
@@ -17,22 +18,38 @@ fn first_block(page: &str, language: &str) -> Block {
     blocks.find(|block| block.language == language).unwrap()
 }
 
-/// Starts a server with the absolute `dir` and the lines of `recipe`. Each start has another working directory.
-fn start_by_recipe(recipe: &Block, dir: &Path, flavour: Flavour) -> Server {
+/// The lines that a page gives a new server: those of its first two `conf` blocks.
+fn recipe(page: &str) -> Vec<String> {
+    let blocks = Page::read(page).blocks().into_iter();
+    let blocks = blocks.filter(|block| block.language == "conf");
+    blocks.take(2).flat_map(|block| block.lines).collect()
+}
+
+/// Starts a server with the absolute `dir`, a restricted ACL user beside the default one, and the lines of `recipe`.
+/// Each start has another working directory.
+fn start_by_recipe(recipe: &[String], dir: &Path, flavour: Flavour) -> Server {
     let builder = Server::build(flavour).without_module().without_follower();
     let mut builder = builder.config("dir", &format!("\"{}\"", dir.display()));
+    builder = builder.config("user shop", "on >shop ~shop:* +get");
     let module = format!("\"{}\"", module_path().display());
-    for (name, value) in settings(recipe.lines.iter().map(String::as_str)) {
+    for (name, value) in settings(recipe.iter().map(String::as_str)) {
         let value = value.replace("/usr/lib/redis/modules/libredis_lock.so", &module);
         builder = builder.config(name, &value);
     }
     builder.start()
 }
 
+#[test]
+fn install_pages_give_a_new_server_the_lines_of_the_readme() {
+    for page in INSTALL_PAGES {
+        assert_eq!(recipe(page), recipe("README.md"), "{page}");
+    }
+}
+
 on_every_server! {
     fn readme_config_grants_at_once_and_keeps_locks_across_restarts(flavour) needs(own_config) {
         for readme in READMES {
-            let (recipe, session) = (first_block(readme, "conf"), first_block(readme, "redis"));
+            let (recipe, session) = (recipe(readme), first_block(readme, "redis"));
             let dir = tempfile::tempdir().unwrap();
             let start = || start_by_recipe(&recipe, dir.path(), flavour);
             let mut scene = Scene::on(vec![start()], false);
@@ -56,7 +73,7 @@ on_every_server! {
     }
 
     fn first_examples_work_with_max_ttl_of_30_seconds(flavour) {
-        for page in READMES.into_iter().chain(["docs/operate/install.md", "docs/zh-CN/install.md"]) {
+        for page in READMES.into_iter().chain(INSTALL_PAGES) {
             let server = Server::start(flavour);
             assert_eq!(server.call("CONFIG SET lock.max-ttl 30000"), "OK");
             play(&first_block(page, "redis"), &mut Scene::on(vec![server], false));

@@ -51,7 +51,7 @@ fn next_after(path: &str) -> Vec<String> {
 #[test]
 fn developer_pages_link_in_order_from_readme_to_client_packages() {
     let packages = PACKAGES.map(|name| format!("../clients/{name}/README.md"));
-    let route = route("For a developer");
+    let route = route("Start");
     let (pages, ends) = route.split_at(DEVELOPER.len());
     assert_eq!(pages, DEVELOPER);
     assert_eq!(ends, packages);
@@ -65,13 +65,10 @@ fn operator_pages_link_to_each_other_in_index_order() {
     // The best-effort page is an alternative to `setup.md`, and leads to the same next page.
     let mut listed = pages.to_vec();
     listed.insert(3, "operate/best-effort.md".to_owned());
-    assert_eq!(route("For an operator"), listed);
+    assert_eq!(route("How to")[..listed.len()], listed);
     assert_eq!(next_after("docs/operate/best-effort.md"), ["upgrade.md"]);
-    assert!(
-        Page::read("README.md")
-            .text
-            .contains("](docs/README.md#for-an-operator)")
-    );
+    let readme = Page::read("README.md").text;
+    assert!(readme.contains("](docs/README.md#how-to)"));
     for (page, next) in pages.iter().zip(&OPERATOR[1..]) {
         assert_eq!(next_after(&format!("docs/{page}")), [*next], "{page}");
     }

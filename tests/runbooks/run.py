@@ -20,6 +20,7 @@ import hold_back
 import levels
 import loading
 import pods
+import readme
 import refusals
 import resharding
 import restarted_sentinel
@@ -167,6 +168,14 @@ def cases():
         (advice.lax_cluster, redis),
         (hold_back.the_last_replica_is_held_back_only_if_the_other_is, redis),
         (advice.cluster_without_its_primary, redis),
+        *(
+            (test, server)
+            for test in (
+                readme.readme_steps_keep_the_data_and_satisfy_the_doctor,
+                readme.readme_steps_do_not_restart_a_server_that_saves_nothing,
+            )
+            for server in (oldest, redis, valkey)
+        ),
         (loading.load_while_running, oldest),
         (loading.load_while_running, valkey),
         (loading.remove, oldest),
@@ -184,6 +193,7 @@ def guards_data(case):
         hold_back,
         levels,
         loading,
+        readme,
         script_guards,
         set_up,
         set_up_plans,
