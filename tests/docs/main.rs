@@ -6,6 +6,7 @@
 //! - `redis`: a session, replayed on every server by [`sessions`]. `redis resp3` uses RESP3, and `redis quorum` uses
 //!   RESP3 on a quorum of three servers.
 //! - `conf`: configuration lines, with which every server must start. See [`configs`].
+//! - `acl`: ACL rules, which the kind of server that the section names must accept. See [`configs`].
 //! - `sh`: commands that [`command_lines`] recognises.
 //! - `bash`: allowed only on the pages that `tests/runbooks` executes, which [`languages`] lists.
 //! - `sql`: statements that [`sql`] runs in `sqlite3`. A write with a `:token` must reject a stale token.
@@ -37,6 +38,7 @@ mod reference;
 mod sessions;
 mod shell;
 mod sql;
+mod stuck_locks;
 mod transcript;
 mod trees;
 mod troubleshooting;
