@@ -110,4 +110,20 @@ on_every_server! {
             assert!(replies.iter().any(is_quoted), "{quote:?} is not among {replies:#?}");
         }
     }
+
+    /// Each mistake is quoted in the row for the log message that it causes, and that row's correction starts the server.
+    fn mistyped_settings_stop_the_start_with_the_message_of_their_row(flavour) needs(own_config) {
+        let page = Page::read("docs/troubleshooting.md").text;
+        let (_, section) = page.split_once("\n## When a server does not start\n").unwrap();
+        for (quote, name, value) in [("`lock.max_ttl`", "lock.max_ttl", "60000"), ("`lock.max-ttl 60s`", "lock.max-ttl", "60s")] {
+            let log = Server::build(flavour).config(name, value).start_refused();
+            let row = section.lines().find(|row| row.contains(quote)).unwrap();
+            let (messages, _) = row.split_once(" | ").unwrap();
+            for message in messages.split('`').skip(1).step_by(2) {
+                assert!(log.contains(message.trim_end_matches("...")), "{message:?} is not in:\n{log}");
+            }
+        }
+        let server = Server::build(flavour).config("lock.max-ttl", "60000").start();
+        assert_eq!(*server.call("CONFIG GET lock.max-ttl").field("lock.max-ttl"), "60000");
+    }
 }
