@@ -1,4 +1,4 @@
-"""Follows "If the primary crashes while a replica's host reboots" in guarantees.md."""
+"""Follows "If the primary crashes while a replica's host reboots" in stop-hook.md."""
 
 import contextlib
 import re
@@ -25,7 +25,7 @@ def sees_broken_link(sentinel: Installed, replica: Installed) -> bool:
 def failover_by_an_older_sentinel_promotes_the_replica_in_sync(
     options: Namespace, flavour: str
 ) -> None:
-    steps = guide.text("guarantees.md").split("**To recover, ")[1].split("\n#")[0]
+    steps = guide.text("stop-hook.md").split("**To recover, ")[1].split("\n#")[0]
     steps = steps.replace("NAME", "main").replace("VALUE", "30000")
     widen, fail_over, restore = map(str.split, re.findall(r"Send `(.*?)`", steps))
     with deployed(Monitored, flavour) as shard:
