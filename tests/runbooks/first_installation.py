@@ -350,7 +350,7 @@ def run_service(reader):
 
 
 def check_rules(server):
-    """The page's user has the rules of the role "job" in operations.md."""
+    """The page's user has the documented rules of the role `job`."""
     server.call("ACL", "SETUSER", "table", *documented_rules("job"))
     page, table = (server.call("ACL", "GETUSER", name)[5:10:2] for name in ("jobs", "table"))
     assert [set(rules.split()) for rules in page] == [set(rules.split()) for rules in table]
