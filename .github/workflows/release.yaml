@@ -58,6 +58,7 @@ jobs:
         with:
           name: packages-${{ matrix.runner }}
           path: dist/redis-lock*
+          if-no-files-found: error
 
   clients:
     name: Archives of the client packages
@@ -73,6 +74,7 @@ jobs:
         with:
           name: packages-clients
           path: dist/redis?lock*
+          if-no-files-found: error
 
   # Users build this target themselves, so it is not pushed.
   addon:
