@@ -172,13 +172,13 @@ func joinNew(err, failure error) error {
 }
 
 // Close makes waiting and future calls of Acquire fail with [ErrClosed], and removes the waiters from the server's
-// queues. It returns an error if the server has not confirmed the removal within a second. Call Close before you close
-// the Redis client.
+// queues. It returns an error if the server has not confirmed the removal within a second.
 //
 // Within the same second, Close waits for the listeners to get the events that are pending, such as that of a loss.
 // If the listener of such an event calls Close, it does not wait for them.
 //
-// Close does not release held locks. They are renewed until you release them.
+// Close does not release held locks. They are renewed through the Redis client until you release them. So call Close
+// first, then wait for the holders, and close the Redis client last.
 func (l *Locks) Close() error {
 	var calls []*call
 	l.mu.Lock()

@@ -116,6 +116,9 @@ func Keep(keep time.Duration) Option {
 // Owner sets the holder's name, which operators see when they inspect the lock. The default consists of the host name,
 // the process id and a random number that is new for each call. The server can detect a deadlock between goroutines
 // only if each of them uses one owner for all its locks.
+//
+// A restarted or second process that waits under the holder's name gets [ErrDeadlock] while that lease lasts, so add a
+// random suffix.
 func Owner(owner string) Option {
 	return func(s *settings) { s.owner = owner }
 }

@@ -14,8 +14,9 @@ import (
 
 // These errors say why a lock was not granted or is no longer held. Test for them with [errors.Is].
 var (
-	// ErrBusy means that the lock was not granted within the time set by [Wait].
-	ErrBusy = errors.New("redislock: lock is busy")
+	// ErrBusy means that the lock was not granted within the time set by [Wait]. The lock may be free, if the
+	// server is in its quiet time after a restart or failover.
+	ErrBusy = errors.New("redislock: lock was not granted in time")
 	// ErrLost means that the lock ended before it was released, so another process may hold it now.
 	ErrLost = errors.New("redislock: lock was lost")
 	// ErrDeadlock means that the wait would never end, because the lock's holder is this owner or waits for it.

@@ -66,6 +66,14 @@ func wantCause(t *testing.T, address string, isRight func(error) bool, options .
 	}
 }
 
+func TestErrBusyDoesNotCallAFreeLockTaken(t *testing.T) {
+	inQuietTime := newServer(t, "--lock.max-ttl", "600000")
+	_, err := redislock.New(inQuietTime).Acquire(t.Context(), "k", redislock.Wait(0), redislock.FailoverTimeout(time.Minute))
+	if !errors.Is(err, redislock.ErrBusy) || err.Error() != "redislock: lock was not granted in time" {
+		t.Error(err)
+	}
+}
+
 func TestARefusedCertificateIsNamed(t *testing.T) {
 	server := httptest.NewUnstartedServer(nil)
 	server.Config.ErrorLog = log.New(io.Discard, "", 0)

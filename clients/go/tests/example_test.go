@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -211,7 +212,7 @@ func ExampleOwner() {
 	locks := redislock.New(client)
 	defer locks.Close()
 
-	owner := redislock.Owner("transfer:4711")
+	owner := redislock.Owner(fmt.Sprintf("transfer:%x", rand.Uint64()))
 	from, err := locks.Acquire(ctx, "account:4", owner)
 	if err != nil {
 		panic(err)

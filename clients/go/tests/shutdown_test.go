@@ -1,0 +1,52 @@
+package redislock_test
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"redislock"
+)
+
+// shutDown is the code of "Shut down" in the README.
+func shutDown(locks *redislock.Locks, workers *sync.WaitGroup, client *redis.Client) {
+	locks.Close()  // waiting goroutines get ErrClosed, and held locks are still renewed
+	workers.Wait() // the holders finish, and release
+	client.Close()
+}
+
+func TestShutdownInTheOrderOfTheReadmeKeepsAHeldLock(t *testing.T) {
+	t.Parallel()
+	ctx, operator := context.Background(), newServer(t)
+	client := redis.NewClient(&redis.Options{Addr: operator.Options().Addr})
+	locks := redislock.New(client)
+	lock, err := locks.Acquire(ctx, "k", redislock.TTL(6*time.Second))
+	check(t, err)
+	waiter := acquireAndRelease(ctx, locks, "k")
+
+	var workers sync.WaitGroup
+	workers.Add(1)
+	go func() {
+		defer workers.Done()
+		if err := <-waiter; !errors.Is(err, redislock.ErrClosed) {
+			t.Error("the waiter got", err)
+		}
+		// Work until a renewal has moved the key's expiry.
+		expiry := func() time.Duration { return operator.PExpireTime(ctx, "k").Val() }
+		for first := expiry(); lock.Held() && expiry() == first; {
+			time.Sleep(10 * time.Millisecond)
+		}
+		if err := lock.Release(ctx); err != nil {
+			t.Error("the holder got", err)
+		}
+	}()
+	shutDown(locks, &workers, client)
+
+	if operator.Exists(ctx, "k").Val() != 0 {
+		t.Error("the lock was not released")
+	}
+}
