@@ -216,5 +216,6 @@ export abstract class Acquisition<S extends Session> {
 }
 
 export function busyError(key: string, wait: number): LockError {
-  return new LockError("busy", `the lock ${JSON.stringify(key)} was not free within ${wait} ms`);
+  const name = JSON.stringify(key);
+  return new LockError("busy", `the lock ${name} was not granted within ${wait} ms`);
 }

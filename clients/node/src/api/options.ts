@@ -30,7 +30,9 @@ export interface AcquireOptions {
   readonly keep?: number;
   /**
    * The holder's name. The server can detect deadlocks if a task uses one owner for all its locks.
-   * Default: the host name, the process id and a new random id.
+   * A restarted or second process that waits under the holder's name gets `deadlock` while that
+   * lease lasts, so add a random suffix. Default: the host name, the process id and a new random
+   * id.
    */
   readonly owner?: string;
   /** Set to true for a read lock, which other readers can hold at the same time. */
