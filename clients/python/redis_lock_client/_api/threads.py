@@ -33,7 +33,8 @@ class Lock(BaseLock):
     `ttl` is the lease in seconds: after a crash the others wait for that long at most. `wait` is
     how long to wait for the lock, None for ever and 0 not at all. `keep` is how long the server
     keeps a place in the queue that nobody asks for. `owner` names the holder to operators; one that
-    waits for itself, also by way of others, gets `Deadlock`.
+    waits for itself, also by way of others, gets `Deadlock`. So does a restarted or second process
+    that uses the holder's name: add a random suffix.
 
     As a decorator, the lock can have a function as its key. That gets the arguments of each call:
 
