@@ -106,7 +106,7 @@ async fn demotion(target: &Target, options: &Options) -> Failure {
 /// its lease.
 async fn claimed(lock: LockGuard, timing: Timing) -> Result<(LockGuard, Instant)> {
     loop {
-        let end = lock.expires_at().ok_or_else(expired)?;
+        let end = lock.expires_at().ok_or_else(lost)?;
         let timing = timing.within(lock.ttl());
         if Instant::now() + timing.margin * 2 < timing.term_at(end) {
             return Ok((lock, end));
@@ -115,17 +115,18 @@ async fn claimed(lock: LockGuard, timing: Timing) -> Result<(LockGuard, Instant)
     }
 }
 
-fn expired() -> Failure {
+/// The client library's warning names the cause, which need not be an expiry.
+fn lost() -> Failure {
     Failure::new(
         status::UNREACHABLE,
-        "the grant expired before the job could start",
+        "the lock was lost before the job could start",
     )
 }
 
 fn failure(error: Error, options: &Options) -> Failure {
     match error {
         Error::QueueFull(_) => Failure::new(options.conflict_exit_code, error),
-        Error::Lost => expired(),
+        Error::Lost => lost(),
         Error::Redis(error) => error.into(),
         _ => Failure::new(status::REFUSED, error),
     }
