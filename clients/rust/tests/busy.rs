@@ -1,12 +1,11 @@
 //! Tests that locks are renewed while one task blocks its worker and the other workers are idle.
 
+mod executor;
 mod server;
 
-use std::pin::pin;
-use std::sync::{Arc, mpsc};
-use std::task::{Context, Poll, Wake};
 use std::time::{Duration, Instant};
 
+use executor::foreign_block_on;
 use futures_util::FutureExt;
 use futures_util::future::join;
 use redis_lock_client::{Error, Lock, LockGuard, Locks};
@@ -80,27 +79,6 @@ fn a_lock_depends_on_no_other_runtime() {
         if let Some(leader) = leader {
             first.block_on(leader.unwrap().release()).unwrap();
         }
-    }
-}
-
-/// Blocks the current worker on a future, as `futures::executor::block_on` does.
-fn foreign_block_on<T>(call: impl Future<Output = T>) -> T {
-    struct Signal(mpsc::Sender<()>);
-
-    impl Wake for Signal {
-        fn wake(self: Arc<Self>) {
-            let _ = self.0.send(());
-        }
-    }
-
-    let (sender, woken) = mpsc::channel();
-    let (mut call, waker) = (pin!(call), Arc::new(Signal(sender)).into());
-    loop {
-        if let Poll::Ready(outcome) = call.as_mut().poll(&mut Context::from_waker(&waker)) {
-            return outcome;
-        }
-        let patience = Duration::from_secs(20);
-        woken.recv_timeout(patience).expect("the call is woken");
     }
 }
 

@@ -112,6 +112,27 @@ async fn closing_finishes_the_release_of_a_dropped_guard() -> Outcome {
     Ok(())
 }
 
+/// Follows "Shut down" in the README.
+#[tokio::test]
+async fn a_holder_that_is_awaited_after_closing_keeps_its_lock_to_the_end() -> Outcome {
+    let server = Server::start();
+    let locks = connect(&server).await?;
+    let lock = Lock::new("k").ttl(Duration::from_secs(6));
+    let lock = lock.acquire(&locks).await?;
+    locks.close().await;
+    let holder = tokio::task::spawn_blocking(move || {
+        let end = lock.expires_at();
+        while end.is_some() && lock.expires_at() == end {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        lock.is_held()
+    });
+    assert!(holder.await?);
+    locks.close().await;
+    assert!(!server.call::<bool>(&["EXISTS", "k"]));
+    Ok(())
+}
+
 #[tokio::test]
 async fn the_longest_durations_do_not_panic() -> Outcome {
     let server = Server::start();

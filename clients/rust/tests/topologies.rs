@@ -10,7 +10,7 @@ use server::{Server, wait_until};
 type Outcome = Result<(), Box<dyn std::error::Error>>;
 
 async fn detects_a_deadlock(locks: Locks) -> Outcome {
-    let account = Lock::new("account:4").owner("transfer:4711");
+    let account = Lock::new("account:4").owner(format!("transfer:{:x}", rand::random::<u64>()));
     let held = account.acquire(&locks).await?;
     let again = account.acquire(&locks).await;
     assert!(matches!(again, Err(Error::Deadlock(_))));

@@ -135,7 +135,8 @@ impl Lock {
     /// of the host name, the process id and a random number.
     ///
     /// The server detects deadlocks by treating each owner as one task. Tasks that run at the same
-    /// time must therefore use different names.
+    /// time must therefore use different names. A restarted or second process that waits under the
+    /// holder's name gets [`Error::Deadlock`] while that lease lasts, so add a random suffix.
     #[must_use]
     pub fn owner(mut self, owner: impl Into<String>) -> Self {
         self.owner = Some(owner.into());
@@ -204,7 +205,7 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// Returns [`Error::Busy`] if the lock is still taken when the wait is over. Returns
+    /// Returns [`Error::Busy`] if the lock is not granted before the wait is over. Returns
     /// [`Error::Redis`] if a request fails permanently, or still fails when the
     /// [`failover_timeout`](Self::failover_timeout) is over. [`Error::Invalid`] and
     /// [`Error::Unsupported`] name settings that cannot be combined. The other possible errors are

@@ -190,7 +190,7 @@ impl Locks {
     /// to a second until those calls have left the server's queues, dropped guards are released,
     /// and pending events are delivered.
     ///
-    /// Locks that are held stay held until their release.
+    /// Locks that are held are renewed until their release, or until their runtime ends.
     pub async fn close(&self) {
         self.session.close().await;
     }

@@ -22,7 +22,7 @@ use crate::protocol::{
     Error, HoldOutcome, Holder, MIN_BACKOFF, Settings, allowed_ttl, decode_held, is_no_reply,
     round_up, with_ttl,
 };
-use crate::runtime::{BACKUP_DELAY, Sequence, locked, timeout_while_running, with_backup};
+use crate::runtime::{BACKUP_DELAY, Sequence, locked, pause, timeout_while_running, with_backup};
 use crate::transport::{Lane, Route};
 
 const NOT_HELD: &str = "the server no longer has it";
@@ -407,6 +407,11 @@ impl Lease {
             Err(error) if error.code() == Some("NOTHELD") => {
                 self.deny();
                 Err(Error::Lost)
+            }
+            // The caller may repeat the write at once.
+            Err(error) if error.is_io_error() => {
+                pause().await;
+                Err(Error::Redis(error))
             }
             reply => reply.map_err(Error::Redis),
         }

@@ -18,7 +18,8 @@ const NO_REPLY: &str = "no reply from the server";
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The lock was still taken when the caller's wait ended.
+    /// The lock was not granted before the caller's wait ended. It may be free, if the server is in
+    /// its quiet time after a restart or failover.
     #[error("the lock was not granted in time")]
     Busy,
     /// The lock was lost before it was released, so somebody else may have worked at the same time.

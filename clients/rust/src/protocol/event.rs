@@ -39,7 +39,7 @@ pub struct AcquisitionEvent<'a> {
 pub enum AcquisitionOutcome {
     /// The caller got the lock.
     Granted,
-    /// The lock was still taken when the caller's wait ended.
+    /// The lock was not granted before the caller's wait ended.
     Busy,
     /// The server refused the request because waiting would have been a deadlock.
     Deadlock,

@@ -2,6 +2,7 @@
 //! that must go on while its caller is not polled.
 
 mod job;
+mod pause;
 mod sequence;
 
 use std::pin::pin;
@@ -14,6 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::protocol::no_reply;
 pub(crate) use job::{BACKUP_DELAY, with_backup};
+pub(crate) use pause::pause;
 pub(crate) use sequence::Sequence;
 
 /// Locks a mutex and ignores poisoning, because destructors call this too and must not panic.

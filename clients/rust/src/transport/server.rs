@@ -23,7 +23,7 @@ use crate::protocol::{
     ATTEMPT_TIMEOUT, CONNECT_TIMEOUT, LOOKUP_INTERVAL, MAX_IN_FLIGHT, hides_cause, is_transient,
     needs_lookup, no_reply,
 };
-use crate::runtime::{locked, timeout_while_running, within};
+use crate::runtime::{locked, pause, timeout_while_running, within};
 
 /// After this long without a reply, the package starts to diagnose the cause. It is half of
 /// `GRACE`, so that the diagnosis is ready even for a call that does not wait.
@@ -178,6 +178,25 @@ impl Transport {
                 .or_default()
                 .note_failure(began);
         }
+        let is_broken = reply
+            .as_ref()
+            .is_err_and(RedisError::is_unrecoverable_error);
+        let reply = self.follow_reply(generation, reply);
+        // Callers pause after an I/O error. But a refused reconnection reports its own error in that
+        // one's place, which goes straight to the application.
+        if is_broken && reply.as_ref().is_err_and(|error| !error.is_io_error()) {
+            pause().await;
+        }
+        reply
+    }
+
+    /// Starts a lookup if the reply to a request of this `generation` calls for one. Returns the
+    /// reply, or a more useful error.
+    fn follow_reply(
+        self: &Arc<Self>,
+        generation: u64,
+        reply: RedisResult<Value>,
+    ) -> RedisResult<Value> {
         let mut lookups = locked(&self.lookups);
         match reply {
             _ if generation != lookups.generation => reply,

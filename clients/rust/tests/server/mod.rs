@@ -131,6 +131,12 @@ impl Server {
         format!("redis://127.0.0.1:{}", self.port)
     }
 
+    /// Creates an ACL user with all permissions, and returns a URL that logs in as that user.
+    pub(crate) fn url_of_new_user(&self, name: &str) -> String {
+        self.call::<()>(&["ACL", "SETUSER", name, "on", "nopass", "~*", "&*", "+@all"]);
+        format!("redis://{name}:any@127.0.0.1:{}", self.port)
+    }
+
     /// The number of requests in the lock's queue.
     pub(crate) fn waiters(&self, key: &str) -> usize {
         self.try_call::<Vec<redis::Value>>(&["LOCK.QUEUE", key])
