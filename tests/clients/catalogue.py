@@ -27,6 +27,8 @@ PYTHON_PACKAGES = (
     + ("--require-hashes", "--requirement", "../../clients/python/requirements.txt"),
 )
 
+DJANGO_PACKAGES = (*PYTHON_PACKAGES, (*PYTHON_PACKAGES[1], "--requirement", "requirements.txt"))
+
 CARGO_BUILD = ("cargo", "build", "--quiet", "--locked", "--target-dir", "../../target/clients/rust")
 RSLOCK = (*CARGO_BUILD, "--manifest-path", "rslock/Cargo.toml")
 
@@ -56,7 +58,7 @@ def scenario(name, has_cluster=True):
     )
 
 
-def migration(language, command, *preparation):
+def migration(language, command, *preparation, has_cluster=False):
     """The code of docs/reference/migrating.md, before and after, at work together."""
     return Client(
         f"migration-{language}",
@@ -64,7 +66,7 @@ def migration(language, command, *preparation):
         command,
         preparation,
         protocols=(3,),
-        has_cluster=False,
+        has_cluster=has_cluster,
     )
 
 
@@ -157,6 +159,8 @@ CLIENTS = (
     migration("java", (*JAVA, "Migration"), *JAVA_BUILD),
     migration("rollback", (*JAVA, "rollback.RedissonRollback"), *JAVA_BUILD),
     migration("traps", (PYTHON, "migration_traps.py"), *PYTHON_PACKAGES),
+    migration("django", (PYTHON, "migration_django.py"), *DJANGO_PACKAGES),
+    migration("by-owner", (PYTHON, "migration_by_owner.py"), *PYTHON_PACKAGES, has_cluster=True),
     scenario("flash_sale"),
     scenario("scheduled_job"),
     scenario("cache_rebuild"),

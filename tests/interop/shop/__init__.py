@@ -1,0 +1,1 @@
+"""The Django project of docs/reference/migrating.md."""
