@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync"
 	"testing"
 	"time"
 
@@ -223,4 +224,10 @@ func ExampleOwner() {
 	fmt.Println(errors.Is(err, redislock.ErrDeadlock)) // true
 
 	// Output: true
+}
+
+func shutDown(locks *redislock.Locks, workers *sync.WaitGroup, client *redis.Client) {
+	locks.Close()  // waiting goroutines get ErrClosed, and held locks are still renewed
+	workers.Wait() // the holders finish, and release
+	client.Close()
 }

@@ -12,13 +12,6 @@ import (
 	"redislock"
 )
 
-// shutDown is the code of "Shut down" in the README.
-func shutDown(locks *redislock.Locks, workers *sync.WaitGroup, client *redis.Client) {
-	locks.Close()  // waiting goroutines get ErrClosed, and held locks are still renewed
-	workers.Wait() // the holders finish, and release
-	client.Close()
-}
-
 func TestShutdownInTheOrderOfTheReadmeKeepsAHeldLock(t *testing.T) {
 	t.Parallel()
 	ctx, operator := context.Background(), newServer(t)
