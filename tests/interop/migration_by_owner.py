@@ -20,11 +20,13 @@ client = KIND(host="127.0.0.1", port=int(os.environ["REDIS_PORT"]))
 
 
 def release(key: str, owner: str) -> bool:
-    """Returns whether `owner` held the lock. A reentered lock needs a release for each hold."""
-    holds = 0
-    while client.execute_command("LOCK.RELEASE", key, owner, "REQID", uuid.uuid4().hex) == 1:
-        holds += 1
-    return holds > 0
+    """Releases all holds and permits of `owner`. Returns whether it had any."""
+    lock = Lock(client, key)
+    for grant in lock.inspect().grants:
+        if grant.owner == owner:
+            return lock.force_release(grant)
+    # `inspect` lists only the first 100 holders.
+    return bool(client.execute_command("LOCK.RELEASE", key, owner) == 1)
 
 
 def extend(key: str, owner: str, seconds: float) -> bool:
@@ -89,9 +91,12 @@ class ByOwner(unittest.TestCase):
 
     def test_shared_lock_with_more_readers_than_inspect_lists(self) -> None:
         for reader in range(150):
-            client.execute_command("LOCK.ACQUIRE", self.key, reader, 50_000, "SHARED")
+            client.execute_command("LOCK.ACQUIRE", self.key, reader, 300_000, "SHARED")
         self.check_recipe(acquisition("shared=True"))
-        assert client.zcard(self.key) == 150
+        listed = {grant.owner for grant in Lock(client, self.key).inspect().grants}
+        unlisted = {str(reader) for reader in range(150)} - listed
+        assert release(self.key, unlisted.pop())
+        assert fields_of(client.execute_command("LOCK.INFO", self.key))[b"holders"] == 149
 
     def test_semaphore_with_several_permits(self) -> None:
         with Lock(client, self.key, owner="other", limit=4):
