@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"sync"
 	"testing"
 	"time"
 
@@ -211,7 +213,7 @@ func ExampleOwner() {
 	locks := redislock.New(client)
 	defer locks.Close()
 
-	owner := redislock.Owner("transfer:4711")
+	owner := redislock.Owner(fmt.Sprintf("transfer:%x", rand.Uint64()))
 	from, err := locks.Acquire(ctx, "account:4", owner)
 	if err != nil {
 		panic(err)
@@ -222,4 +224,10 @@ func ExampleOwner() {
 	fmt.Println(errors.Is(err, redislock.ErrDeadlock)) // true
 
 	// Output: true
+}
+
+func shutDown(locks *redislock.Locks, workers *sync.WaitGroup, client *redis.Client) {
+	locks.Close()  // waiting goroutines get ErrClosed, and held locks are still renewed
+	workers.Wait() // the holders finish, and release
+	client.Close()
 }
