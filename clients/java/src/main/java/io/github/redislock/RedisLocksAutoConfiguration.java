@@ -2,8 +2,10 @@ package io.github.redislock;
 
 import io.github.redislock.internal.adapter.SetUp;
 import io.github.redislock.internal.adapter.spring.BootFactory;
+import io.github.redislock.internal.adapter.spring.ShutdownOrder;
 
 import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.AutoConfigureOrder;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
@@ -24,18 +26,23 @@ import org.springframework.data.redis.connection.RedisConnectionFactory;
 @ConditionalOnClass(RedisConnectionFactory.class)
 @ConditionalOnSingleCandidate(RedisConnectionFactory.class)
 public class RedisLocksAutoConfiguration {
+    private static final String LOCKS = "io.github.redislock.redisLocks";
+
     /**
      * Lazy and with a qualified name, so that an application that does not inject it notices
      * nothing, whatever its factory and its beans are.
      */
-    @Bean("io.github.redislock.redisLocks")
+    @Bean(LOCKS)
     @Lazy
     @ConditionalOnMissingBean
     RedisLocks redisLocks(
             RedisConnectionFactory factory,
             ObjectProvider<RedisConnector> connector,
-            BootFactory boot) {
-        return new RedisLocks(connector.getIfAvailable(() -> connect(factory, boot)));
+            BootFactory boot,
+            ConfigurableListableBeanFactory beans) {
+        RedisLocks locks = new RedisLocks(connector.getIfAvailable(() -> connect(factory, boot)));
+        ShutdownOrder.register(beans, LOCKS);
+        return locks;
     }
 
     private static RedisConnector connect(RedisConnectionFactory factory, BootFactory boot) {

@@ -1,0 +1,406 @@
+package io.github.redislock;
+
+import static io.github.redislock.ServerProcess.waitUntil;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+import static org.junit.jupiter.api.Assumptions.assumeTrue;
+
+import io.lettuce.core.RedisClient;
+
+import net.javacrumbs.shedlock.spring.annotation.EnableSchedulerLock;
+import net.javacrumbs.shedlock.spring.annotation.SchedulerLock;
+
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.beans.factory.DisposableBean;
+import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.beans.factory.annotation.Value;
+import org.springframework.boot.LazyInitializationBeanFactoryPostProcessor;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.boot.task.ThreadPoolTaskExecutorBuilder;
+import org.springframework.context.annotation.AnnotationConfigApplicationContext;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.DependsOn;
+import org.springframework.core.env.MapPropertySource;
+import org.springframework.data.redis.connection.RedisConnectionFactory;
+import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
+import org.springframework.scheduling.annotation.Async;
+import org.springframework.scheduling.annotation.EnableAsync;
+import org.springframework.scheduling.annotation.EnableScheduling;
+import org.springframework.scheduling.annotation.Scheduled;
+import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
+import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
+import org.springframework.util.ClassUtils;
+
+import java.lang.reflect.Proxy;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Executor;
+import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
+import java.util.stream.Stream;
+
+/**
+ * Tests the locks of jobs that Spring's shutdown waits for. Runs with every tested version of
+ * Spring. The executors would wait for longer than the timeout of a test.
+ */
+@Timeout(120)
+class SpringShutdownTest {
+    private static final int PATIENCE_SECONDS = 600;
+
+    private final ServerProcess server = new ServerProcess();
+    private final Warnings warnings = new Warnings();
+    private final AnnotationConfigApplicationContext context =
+            new AnnotationConfigApplicationContext();
+    private final Map<String, Object> properties = new HashMap<>();
+    private final Thread shutdown = new Thread(context::close);
+    private final Work work = new Work();
+
+    SpringShutdownTest() throws Exception {}
+
+    @EnableAutoConfiguration
+    @EnableAsync
+    static class Application {}
+
+    /** Blocks until the test ends it. */
+    static final class Work {
+        private final CountDownLatch started = new CountDownLatch(1);
+        private final CountDownLatch ended = new CountDownLatch(1);
+
+        void run() throws InterruptedException {
+            started.countDown();
+            ended.await();
+        }
+    }
+
+    static class Export {
+        @Async
+        @WithLock(value = "export", ttl = "${ttl:10m}")
+        public Future<Void> run(Work work) throws InterruptedException {
+            work.run();
+            return CompletableFuture.completedFuture(null);
+        }
+    }
+
+    /** Is created before the other beans of a test, so Spring destroys the executor after them. */
+    @DependsOn("taskExecutor")
+    @SuppressWarnings("PMD.UseUtilityClass") // Spring instantiates it.
+    static class OwnExecutor {
+        @Bean
+        static ThreadPoolTaskExecutor taskExecutor() {
+            ThreadPoolTaskExecutor executor = new ThreadPoolTaskExecutor();
+            executor.setWaitForTasksToCompleteOnShutdown(true);
+            executor.setAwaitTerminationSeconds(PATIENCE_SECONDS);
+            return executor;
+        }
+    }
+
+    @AfterEach
+    void close() throws InterruptedException {
+        work.ended.countDown();
+        shutdown.interrupt();
+        shutdown.join();
+        context.close();
+        warnings.close();
+        server.close();
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"lettuce", "jedis"})
+    void aLockIsRenewedWhileBootsExecutorAwaitsItsJob(String client) throws Exception {
+        assumeTrue(System.getenv().getOrDefault("SPRING_CLIENTS", client).contains(client));
+        properties.put("spring.data.redis.client-type", client);
+        properties.put("ttl", "9s");
+        start(Export.class);
+        Future<Void> job = context.getBean(Export.class).run(work);
+        beginShutdown();
+        server.call("CONFIG RESETSTAT");
+        waitUntil(
+                "it renews",
+                () -> server.call("INFO commandstats").matches("(?is).*lock.renew:.*"));
+        assertReleases("export");
+        job.get();
+    }
+
+    @Test
+    void aJobOfTheApplicationsExecutorReleasesItsLock() throws Exception {
+        start(OwnExecutor.class, Export.class);
+        assertExportOutlastsShutdown();
+    }
+
+    @Test
+    void aJobReleasesItsLockWithLazyInitialization() throws Exception {
+        context.addBeanFactoryPostProcessor(new LazyInitializationBeanFactoryPostProcessor());
+        start(OwnExecutor.class);
+        Executor executor = context.getBean("taskExecutor", Executor.class);
+        RedisLock lock = context.getBean(RedisLocks.class).get("export");
+        executor.execute(
+                new FutureTask<>(
+                        () -> {
+                            lock.run(work::run);
+                            return null;
+                        }));
+        beginShutdown();
+        assertReleases("export");
+    }
+
+    @EnableScheduling
+    @EnableSchedulerLock(defaultLockAtMostFor = "10m")
+    static class OwnScheduler {
+        @Bean
+        ThreadPoolTaskScheduler taskScheduler() {
+            ThreadPoolTaskScheduler scheduler = new ThreadPoolTaskScheduler();
+            scheduler.setWaitForTasksToCompleteOnShutdown(true);
+            scheduler.setAwaitTerminationSeconds(PATIENCE_SECONDS);
+            return scheduler;
+        }
+    }
+
+    static class Report {
+        @Autowired private Work work;
+
+        @Scheduled(fixedDelay = 600_000)
+        @SchedulerLock(name = "report")
+        public void run() throws InterruptedException {
+            // Before Spring 6.1, the shutdown interrupts scheduled jobs.
+            while (work.ended.getCount() > 0) {
+                try {
+                    work.run();
+                } catch (InterruptedException ignored) {
+                    // The job finishes its work.
+                }
+            }
+        }
+    }
+
+    static class OwnProvider {
+        @Bean
+        ShedLockProvider provider(RedisLocks locks) {
+            return new ShedLockProvider(locks, "own");
+        }
+    }
+
+    @Test
+    void aShedLockJobReleasesItsLock() throws Exception {
+        start(OwnScheduler.class, Report.class);
+        beginShutdown();
+        assertReleases("job-lock:default:report");
+    }
+
+    @Test
+    void aShedLockJobReleasesItsLockWithTheApplicationsProvider() throws Exception {
+        start(OwnScheduler.class, Report.class, OwnProvider.class);
+        beginShutdown();
+        assertReleases("job-lock:own:report");
+    }
+
+    /** Shows no settings, like Redisson's factory. */
+    static class UnknownFactory implements DisposableBean {
+        private LettuceConnectionFactory hidden;
+        private volatile boolean isDestroyed;
+
+        @Bean
+        RedisConnectionFactory factory(@Value("${spring.redis.port}") int port) {
+            hidden = new LettuceConnectionFactory(ServerProcess.HOST, port);
+            hidden.afterPropertiesSet();
+            return (RedisConnectionFactory)
+                    Proxy.newProxyInstance(
+                            getClass().getClassLoader(),
+                            new Class<?>[] {RedisConnectionFactory.class},
+                            (proxy, method, arguments) -> method.invoke(hidden, arguments));
+        }
+
+        @Override
+        public void destroy() {
+            hidden.destroy();
+            isDestroyed = true;
+        }
+    }
+
+    @Test
+    void aFactoryThatLocksDoNotUseIsNotPostponed() throws Exception {
+        start(OwnExecutor.class, Export.class, UnknownFactory.class);
+        UnknownFactory factory = context.getBean(UnknownFactory.class);
+        assertExportOutlastsShutdown(() -> assertTrue(factory.isDestroyed));
+    }
+
+    @Test
+    void aWaitingJobFailsAndDoesNotDelayTheShutdown() throws Exception {
+        server.call("LOCK.ACQUIRE export rival 600000");
+        start(OwnExecutor.class, Export.class);
+        Future<Void> job = context.getBean(Export.class).run(work);
+        waitUntil("it waits", () -> server.waiters("export") == 1);
+        context.close();
+        assertInstanceOf(
+                LockException.Closed.class,
+                assertThrows(ExecutionException.class, job::get).getCause());
+    }
+
+    static class Poller implements DisposableBean {
+        @Autowired private Work work;
+
+        @Async
+        public void poll() throws InterruptedException {
+            work.run();
+        }
+
+        @Override
+        public void destroy() {
+            work.ended.countDown();
+        }
+    }
+
+    /** The connection factory depends on the class that declares it, and so on the poller. */
+    static class FactoryBesidePoller {
+        @Autowired Poller poller;
+
+        @Bean
+        LettuceConnectionFactory factory(@Value("${spring.redis.port}") int port) {
+            return new LettuceConnectionFactory(ServerProcess.HOST, port);
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(classes = {Application.class, FactoryBesidePoller.class})
+    void aDestroyMethodStopsAnAsyncLoopBeforeTheExecutorAwaitsIt(Class<?> factory)
+            throws Exception {
+        start(OwnExecutor.class, Poller.class, Export.class, factory);
+        context.getBean(Poller.class).poll();
+        work.started.await();
+        context.close();
+        assertFalse(Thread.interrupted(), "the executor waited until the test's timeout");
+    }
+
+    static class Flusher implements DisposableBean {
+        @Autowired private Export export;
+        @Autowired private Work work;
+
+        @Override
+        public void destroy() throws InterruptedException {
+            export.run(work);
+        }
+    }
+
+    @Test
+    void aDestroyMethodCanSubmitALockedJob() throws Exception {
+        start(OwnExecutor.class, Export.class, Flusher.class);
+        shutdown.start();
+        work.started.await();
+        waitUntil("the executor waits", this::isAwaitingTermination);
+        assertReleases("export");
+    }
+
+    static class OwnLocks {
+        @Bean
+        RedisLocks locks(RedisConnectionFactory factory) {
+            return new RedisLocks(new SpringConnector(factory));
+        }
+    }
+
+    static class ExecutorOfThePage {
+        @Bean({"applicationTaskExecutor", "taskExecutor"})
+        @DependsOn("redisConnectionFactory")
+        ThreadPoolTaskExecutor taskExecutor(ThreadPoolTaskExecutorBuilder builder) {
+            return builder.build();
+        }
+    }
+
+    @Test
+    void thePagesExecutorCoversTheApplicationsOwnLocks() throws Exception {
+        String shown =
+                Files.readString(Path.of("SPRING.md"))
+                        .split("## Shut down")[1]
+                        .split("```(java)?")[1];
+        Path source = Path.of("src/test/java/io/github/redislock/SpringShutdownTest.java");
+        assertTrue(
+                Files.readString(source)
+                        .replaceAll("\\s", "")
+                        .contains(shown.replaceAll("\\s", "")));
+        assumeTrue(
+                ClassUtils.isPresent(
+                        "org.springframework.boot.task.ThreadPoolTaskExecutorBuilder", null));
+        start(ExecutorOfThePage.class, Export.class, OwnLocks.class);
+        assertExportOutlastsShutdown();
+    }
+
+    static class OwnConnector {
+        @Bean
+        @DependsOn("client")
+        ThreadPoolTaskExecutor taskExecutor() {
+            return OwnExecutor.taskExecutor();
+        }
+
+        @Bean
+        RedisClient client(@Value("${spring.redis.port}") int port) {
+            return RedisClient.create("redis://" + ServerProcess.HOST + ":" + port);
+        }
+
+        @Bean
+        RedisConnector connector(RedisClient client) {
+            return new LettuceConnector(client.connect(), client::connectPubSub);
+        }
+    }
+
+    @Test
+    void dependingOnTheClientCoversTheApplicationsOwnConnector() throws Exception {
+        start(OwnConnector.class, Export.class);
+        assertExportOutlastsShutdown();
+    }
+
+    private void assertExportOutlastsShutdown(Runnable... checksDuringTheWait) throws Exception {
+        Future<Void> job = context.getBean(Export.class).run(work);
+        beginShutdown();
+        Stream.of(checksDuringTheWait).forEach(Runnable::run);
+        assertReleases("export");
+        job.get();
+    }
+
+    /** Returns when the shutdown is waiting for the work. */
+    private void beginShutdown() throws Exception {
+        work.started.await();
+        shutdown.start();
+        waitUntil("the executor waits", this::isAwaitingTermination);
+    }
+
+    private boolean isAwaitingTermination() {
+        return Stream.of(shutdown.getStackTrace())
+                .anyMatch(frame -> frame.getMethodName().equals("awaitTerminationIfNecessary"));
+    }
+
+    private void assertReleases(String key) throws Exception {
+        assertEquals(":1", server.call("EXISTS " + key));
+        work.ended.countDown();
+        shutdown.join();
+        assertEquals(":0", server.call("EXISTS " + key));
+        assertEquals(0, warnings.count(key));
+    }
+
+    private void start(Class<?>... beans) {
+        // Boot 2 has the shorter name.
+        properties.put("spring.redis.port", server.port);
+        properties.put("spring.data.redis.port", server.port);
+        properties.put("spring.data.redis.repositories.enabled", false);
+        properties.put("spring.task.execution.shutdown.await-termination", true);
+        properties.put(
+                "spring.task.execution.shutdown.await-termination-period", PATIENCE_SECONDS + "s");
+        context.getEnvironment()
+                .getPropertySources()
+                .addFirst(new MapPropertySource("test", properties));
+        context.registerBean(Work.class, () -> work);
+        Stream.of(beans).forEach(context::register);
+        context.register(Application.class);
+        context.refresh();
+    }
+}
