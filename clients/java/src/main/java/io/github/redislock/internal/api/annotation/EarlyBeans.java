@@ -52,6 +52,7 @@ public final class EarlyBeans implements BeanDefinitionRegistryPostProcessor, Pr
                         return bean;
                     }
                 });
+        beans.addBeanPostProcessor(new CircularReferences(beans));
     }
 
     @Override
