@@ -10,7 +10,7 @@ public class LockException extends RuntimeException {
     /** The wait ended before the lock was granted, so the work did not run. */
     public static final class Busy extends LockException {
         public Busy(String key) {
-            super("the lock " + key + " is busy", null);
+            super("the lock " + key + " was not granted in time", null);
         }
     }
 

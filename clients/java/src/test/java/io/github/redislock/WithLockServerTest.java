@@ -213,6 +213,16 @@ class WithLockServerTest {
                 "each is logged", () -> warnings.count("is free but was not granted: QUIET") == 4);
     }
 
+    @Test
+    void aWaitThatEndsInAQuietTimeClaimsNoHolder() throws Exception {
+        server.call("CONFIG SET lock.max-ttl 600000");
+        server.call("REPLICAOF " + ServerProcess.HOST + " " + ServerProcess.freePort());
+        server.call("REPLICAOF NO ONE");
+        assertEquals(
+                "the lock b was not granted in time",
+                assertThrows(LockException.Busy.class, () -> jobs.needB(NEVER)).getMessage());
+    }
+
     private String lose() throws Exception {
         return server.call("DEL a");
     }

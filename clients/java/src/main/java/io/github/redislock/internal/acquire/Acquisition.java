@@ -198,8 +198,7 @@ public abstract class Acquisition {
     void onLateGrant() {
         lastFailure =
                 new LockException(
-                        "the lease expired before the reply arrived: ttl is too short for this"
-                                + " link"
+                        "the lease expired before the reply arrived: raise ttl"
                                 + Errors.ttlSuffix(settings.ttl()),
                         null);
         if (scheduler.isPast(deadline)) {
