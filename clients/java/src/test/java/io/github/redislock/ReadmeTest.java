@@ -99,6 +99,16 @@ class ReadmeTest {
         assertTrue(Files.readString(Path.of("REFERENCE.md")).contains(Files.readString(Path.of("kotlin/Hold.kt"))));
     }
 
+    @Test
+    void theReadmeNamesTheClientsThatItsCodeRunsWith() throws Exception {
+        String readme = Files.readString(Path.of("README.md"));
+        String pom = Files.readString(Path.of("pom.xml")).replaceAll("</groupId>\\s*<artifactId>|</artifactId>\\s*<version>", ":");
+        for (String client : new String[] {"io.lettuce:lettuce-core:", "redis.clients:jedis:"}) {
+            String version = pom.split(client)[1].split("<")[0];
+            assertTrue(readme.contains("`" + client + version + "`"), client + version);
+        }
+    }
+
     static String springBlock(int number) throws Exception {
         return Files.readString(Path.of("SPRING.md")).split("```java\n")[number + 1].split("```")[0];
     }

@@ -215,6 +215,20 @@ class RedisLockTest {
     }
 
     @Test
+    void anotherInstanceWithTheSameOwnerPrefixWaits() throws Exception {
+        LockOptions options = LockOptions.DEFAULT.withOwner("worker-0");
+        assertTrue(locks.get("k", options).tryLock(1, TimeUnit.MINUTES));
+        try (RedisLocks restarted = new RedisLocks(Connections.open(client, server.port))) {
+            RedisLock lock = restarted.get("k", options);
+            Future<Boolean> waiter = otherThread.submit(() -> lock.tryLock(1, TimeUnit.MINUTES));
+            ServerProcess.waitUntil("it waits", () -> server.waiters("k") == 1);
+            locks.get("k").unlock();
+            assertTrue(waiter.get());
+            otherThread.submit(lock::unlock).get();
+        }
+    }
+
+    @Test
     void badOptionsAreNamed() {
         LockOptions options = LockOptions.DEFAULT;
         Exception ttl = assertThrows(IllegalArgumentException.class, () -> options.withTtl(Duration.ofNanos(1)));
