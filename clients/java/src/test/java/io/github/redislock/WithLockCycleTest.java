@@ -305,7 +305,7 @@ class WithLockCycleTest {
                                 return bean;
                             }
                         });
-        start();
+        start(Job.class);
         assertEquals(Set.of("account"), context.getBean(HasConflictingAliases.class).work());
     }
 
