@@ -38,7 +38,9 @@ class OlderBootTest {
     private final AnnotationConfigApplicationContext context =
             new AnnotationConfigApplicationContext();
 
-    OlderBootTest() throws Exception {}
+    OlderBootTest() throws Exception {
+        // Starting the server may throw.
+    }
 
     @EnableAutoConfiguration
     static class Application {}

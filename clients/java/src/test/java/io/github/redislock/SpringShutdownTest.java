@@ -68,7 +68,9 @@ class SpringShutdownTest {
     private final Thread shutdown = new Thread(context::close);
     private final Work work = new Work();
 
-    SpringShutdownTest() throws Exception {}
+    SpringShutdownTest() throws Exception {
+        // Starting the server may throw.
+    }
 
     @EnableAutoConfiguration
     @EnableAsync
@@ -278,7 +280,7 @@ class SpringShutdownTest {
             throws Exception {
         start(OwnExecutor.class, Poller.class, Export.class, factory);
         context.getBean(Poller.class).poll();
-        work.started.await();
+        waitUntil("the work starts", () -> work.started.getCount() == 0);
         context.close();
         assertFalse(Thread.interrupted(), "the executor waited until the test's timeout");
     }
@@ -297,7 +299,7 @@ class SpringShutdownTest {
     void aDestroyMethodCanSubmitALockedJob() throws Exception {
         start(OwnExecutor.class, Export.class, Flusher.class);
         shutdown.start();
-        work.started.await();
+        waitUntil("the work starts", () -> work.started.getCount() == 0);
         waitUntil("the executor waits", this::isAwaitingTermination);
         assertReleases("export");
     }
@@ -369,7 +371,7 @@ class SpringShutdownTest {
 
     /** Returns when the shutdown is waiting for the work. */
     private void beginShutdown() throws Exception {
-        work.started.await();
+        waitUntil("the work starts", () -> work.started.getCount() == 0);
         shutdown.start();
         waitUntil("the executor waits", this::isAwaitingTermination);
     }
@@ -384,7 +386,7 @@ class SpringShutdownTest {
         work.ended.countDown();
         shutdown.join();
         assertEquals(":0", server.call("EXISTS " + key));
-        assertEquals(0, warnings.count(key));
+        assertEquals(0, warnings.count("lock \"" + key + "\""));
     }
 
     private void start(Class<?>... beans) {

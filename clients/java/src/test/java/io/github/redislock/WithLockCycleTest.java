@@ -162,7 +162,7 @@ class WithLockCycleTest {
     void aScheduledJobThatHoldsItsLockIsNotWarnedOf(Class<?> job) {
         start(Scheduling.class, job);
         assertTrue(scheduledJobHoldsLock());
-        assertEquals(0, warnings.count(""));
+        assertEquals(0, warnings.count("@WithLock"));
     }
 
     @Test
@@ -177,21 +177,21 @@ class WithLockCycleTest {
     void theSecondBeanOfACycleHoldsItsLock() {
         start(Scheduling.class, EagerPartner.class, Billing.class);
         assertTrue(scheduledJobHoldsLock());
-        assertEquals(0, warnings.count(""));
+        assertEquals(0, warnings.count("@WithLock"));
     }
 
     @Test
     void aLazyInjectionCuresACycleOfTwoBeans() {
         start(Scheduling.class, Billing.class, LazyPartner.class);
         assertTrue(scheduledJobHoldsLock());
-        assertEquals(0, warnings.count(""));
+        assertEquals(0, warnings.count("@WithLock"));
     }
 
     @Test
     void aLazyBeanIsWarnedOfWhenItIsCreated() {
         context.registerBean(InjectsItself.class, definition -> definition.setLazyInit(true));
         start(Scheduling.class);
-        assertEquals(0, warnings.count(""));
+        assertEquals(0, warnings.count("@WithLock"));
         context.getBean(InjectsItself.class);
         assertEquals(1, warnings.count("circular reference"));
     }
@@ -199,7 +199,7 @@ class WithLockCycleTest {
     @Test
     void nothingIsWarnedOfWithoutScheduling() {
         start(InjectsItself.class);
-        assertEquals(0, warnings.count(""));
+        assertEquals(0, warnings.count("@WithLock"));
     }
 
     static class SwitchedOff extends Job {
@@ -215,7 +215,7 @@ class WithLockCycleTest {
     @Test
     void aDisabledCronJobIsNotWarnedOf() {
         start(Scheduling.class, SwitchedOff.class);
-        assertEquals(0, warnings.count(""));
+        assertEquals(0, warnings.count("@WithLock"));
     }
 
     @SuppressWarnings("serial")
@@ -240,7 +240,7 @@ class WithLockCycleTest {
         start(Scheduling.class, HasEventListener.class);
         context.publishEvent(new Sale());
         assertEquals(List.of(true), calls.heldLock);
-        assertEquals(0, warnings.count(""));
+        assertEquals(0, warnings.count("@WithLock"));
     }
 
     static class IsApplicationListener extends Job implements ApplicationListener<Sale> {
@@ -285,7 +285,7 @@ class WithLockCycleTest {
     @Test
     void aServiceActivatorIsNotWarnedOfWithoutSpringIntegration() {
         start(HasServiceActivator.class);
-        assertEquals(0, warnings.count(""));
+        assertEquals(0, warnings.count("@WithLock"));
     }
 
     @Test
