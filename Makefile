@@ -7,7 +7,8 @@ SHELL := /bin/bash
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 LIBRARY := libredis_lock.$(if $(filter Darwin,$(shell uname -s)),dylib,so)
-SHA256SUM := $(if $(shell command -v sha256sum),sha256sum,shasum -a 256)
+# The sha256sum of macOS, where it exists, is not GNU's.
+SHA256SUM := $(if $(filter Darwin,$(shell uname -s)),shasum -a 256,sha256sum)
 # The time that all files of a package carry: that of the last commit, and not of the build.
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 # Always the whole workspace, because another set of packages has other features and compiles the dependencies again.
