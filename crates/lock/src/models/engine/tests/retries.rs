@@ -31,6 +31,17 @@ fn retry_of_an_acquire_gets_its_grant_until_the_last_hold_is_released() {
     assert_eq!(server.lease_end(), None);
 }
 
+#[test]
+fn deferred_request_leaves_the_queue_if_its_retry_is_granted_before_the_timer_runs() {
+    let reentry = with_id(2, WaitKind::Keep(50, None));
+    let mut server = Server::default();
+    server.hold(&with_id(1, WaitKind::No), at(0));
+    server.engine.quiet.begin(0, 0, MonotonicMillis(0));
+    assert_eq!(server.ask(1, &reentry, at(1)), Reply::Queued);
+    server.hold(&reentry, at(2));
+    assert!(server.engine.waits.is_empty());
+}
+
 /// An operator's forced release has both `TOKEN` and `REQID`, and the holder must learn that it lost the lock.
 #[test]
 fn release_with_a_token_succeeds_again_unless_the_first_one_had_a_request_id() {
