@@ -396,14 +396,16 @@ mod tests {
             (|facts| facts.has_quiet_time = false, "lock.max-ttl"),
             (
                 |facts| {
-                    (facts.is_replica, facts.replica_count, facts.has_quiet_time) = (true, 0, false)
+                    (facts.is_replica, facts.replica_count, facts.has_quiet_time) =
+                        (true, 0, false);
                 },
                 "lock.max-ttl",
             ),
             (|facts| facts.needs_replicas = false, "to-write 1 min-"),
             (
                 |facts| {
-                    (facts.is_replica, facts.replica_count, facts.needs_replicas) = (true, 0, false)
+                    (facts.is_replica, facts.replica_count, facts.needs_replicas) =
+                        (true, 0, false);
                 },
                 "to-write 1 min-",
             ),

@@ -105,7 +105,8 @@ fn check_shell(line: &str, flavour: Flavour) -> Result<(), String> {
         // These commands are not run here. Check only that the files they name under `clients/` and `packaging/` exist,
         // and that paths under `dist/` contain the current version.
         [
-            "apk" | "docker" | "helm" | "kubectl" | "mvn" | "redis-cli" | "redis_exporter" | "sudo",
+            "apk" | "curl" | "docker" | "helm" | "kubectl" | "mvn" | "redis-cli" | "redis_exporter"
+            | "sudo",
             ..,
         ] => words.iter().try_for_each(|word| {
             let is_file = word.starts_with("clients/") || word.starts_with("packaging/");
