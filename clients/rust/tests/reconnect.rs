@@ -175,11 +175,11 @@ async fn guarded_returns_an_error_reply_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn failed_guarded_write_moves_a_paused_clock_by_a_millisecond_at_most() {
+async fn failed_guarded_write_does_not_move_a_paused_clock() {
     let lock = lock_failing_with(broken_pipe()).await;
     let began = tokio::time::Instant::now();
     write(&lock).await.unwrap_err();
-    assert!(began.elapsed() <= Duration::from_millis(1));
+    assert_eq!(began.elapsed(), Duration::ZERO);
 }
 
 #[test]
@@ -190,4 +190,14 @@ fn failed_guarded_write_returns_although_no_timer_fires() {
         let outcome = foreign_block_on(write(&lock));
         assert!(matches!(outcome, Err(Error::Redis(_))));
     });
+}
+
+/// A `spawn_blocking` task still uses its runtime's handle while `main` returns.
+#[test]
+fn failed_guarded_write_does_not_panic_during_a_shutdown() {
+    let runtime = || Builder::new_current_thread().enable_all().build().unwrap();
+    let (running, ended) = (runtime(), runtime().handle().clone());
+    let lock = running.block_on(lock_failing_with(broken_pipe()));
+    let outcome = ended.block_on(write(&lock));
+    assert!(matches!(outcome, Err(Error::Redis(_))));
 }

@@ -22,7 +22,9 @@ use crate::protocol::{
     Error, HoldOutcome, Holder, MIN_BACKOFF, Settings, allowed_ttl, decode_held, is_no_reply,
     round_up, with_ttl,
 };
-use crate::runtime::{BACKUP_DELAY, Sequence, locked, pause, timeout_while_running, with_backup};
+use crate::runtime::{
+    BACKUP_DELAY, Sequence, locked, timeout_while_running, with_backup, yield_once,
+};
 use crate::transport::{Lane, Route};
 
 const NOT_HELD: &str = "the server no longer has it";
@@ -369,7 +371,7 @@ impl Lease {
 
     /// Sends a guarded command. It is never retried, because the command may not be safe to repeat.
     pub(crate) async fn guard(self: &Arc<Self>, command: &Cmd) -> Result<Value, Error> {
-        let Route::Server(transport, _) = &self.route else {
+        let Route::Server(server, _) = &self.route else {
             return Err(Error::Unsupported(
                 "a quorum cannot guard a write: check the token where the data is stored",
             ));
@@ -381,9 +383,9 @@ impl Lease {
         // A write that can be in nobody's way gets no backup task, which would poll the connection
         // without the caller's task-local values.
         let inline = (self.admitting.try_lock().ok())
-            .and_then(|_admitting| transport.admit_inline(&self.holder.key, Lane::Release));
+            .and_then(|_admitting| server.admit_inline(&self.holder.key, Lane::Release));
         let delay = inline.is_none().then_some(BACKUP_DELAY);
-        let (lease, transport) = (self.clone(), transport.clone());
+        let (lease, transport) = (self.clone(), server.clone());
         let work = async move {
             if let Some(permit) = inline {
                 lease.check()?;
@@ -408,9 +410,11 @@ impl Lease {
                 self.deny();
                 Err(Error::Lost)
             }
-            // The caller may repeat the write at once.
-            Err(error) if error.is_io_error() => {
-                pause().await;
+            // A broken connection fails without yielding, so a caller that retries at once would keep
+            // its worker from the task that reconnects. A yield inside `work` would not help, since
+            // the sequence polls it again at once.
+            Err(error) if error.is_io_error() || server.cause().is_some() => {
+                yield_once().await;
                 Err(Error::Redis(error))
             }
             reply => reply.map_err(Error::Redis),

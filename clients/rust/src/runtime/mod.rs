@@ -2,11 +2,13 @@
 //! that must go on while its caller is not polled.
 
 mod job;
-mod pause;
 mod sequence;
 
+use std::future::poll_fn;
+use std::mem;
 use std::pin::pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
 use std::time::Duration;
 
 use redis::RedisResult;
@@ -15,7 +17,6 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::protocol::no_reply;
 pub(crate) use job::{BACKUP_DELAY, with_backup};
-pub(crate) use pause::pause;
 pub(crate) use sequence::Sequence;
 
 /// Locks a mutex and ignores poisoning, because destructors call this too and must not panic.
@@ -70,6 +71,19 @@ pub(crate) fn share_woken_task(runtime: &Handle) {
     if has_workers(runtime) {
         runtime.spawn(async {});
     }
+}
+
+/// Lets other tasks run. Tokio's `yield_now` never returns in another executor's `block_on`. A
+/// timer can hang there too, and it panics while its runtime shuts down.
+pub(crate) fn yield_once() -> impl Future<Output = ()> {
+    let mut has_yielded = false;
+    poll_fn(move |context| {
+        if mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ use crate::protocol::{
     ATTEMPT_TIMEOUT, CONNECT_TIMEOUT, LOOKUP_INTERVAL, MAX_IN_FLIGHT, hides_cause, is_transient,
     needs_lookup, no_reply,
 };
-use crate::runtime::{locked, pause, timeout_while_running, within};
+use crate::runtime::{locked, share_woken_task, timeout_while_running, within, yield_once};
 
 /// After this long without a reply, the package starts to diagnose the cause. It is half of
 /// `GRACE`, so that the diagnosis is ready even for a call that does not wait.
@@ -182,10 +182,10 @@ impl Transport {
             .as_ref()
             .is_err_and(RedisError::is_unrecoverable_error);
         let reply = self.follow_reply(generation, reply);
-        // Callers pause after an I/O error. But a refused reconnection reports its own error in that
-        // one's place, which goes straight to the application.
+        // The package pauses before it retries an I/O error. But a refused reconnection reports its
+        // own error instead, which goes straight to an application that may retry at once.
         if is_broken && reply.as_ref().is_err_and(|error| !error.is_io_error()) {
-            pause().await;
+            yield_once().await;
         }
         reply
     }
@@ -290,5 +290,7 @@ impl Transport {
             }
             lookups.error = outcome.err();
         }));
+        // The caller may be blocking this worker in another executor's `block_on`.
+        share_woken_task(&Handle::current());
     }
 }
