@@ -20,7 +20,7 @@
 
 enum redis_lock_result {
     REDIS_LOCK_OK,
-    /* Somebody else had the lock for all of the time that one was ready to wait. */
+    /* The lock was not granted in time. It may be free, if the server is in its quiet time. */
     REDIS_LOCK_BUSY,
     /* The lease was over: what was done under the lock may have met work of others. */
     REDIS_LOCK_OVER,

@@ -2,7 +2,7 @@
 
 declare(strict_types=1);
 
-/** Somebody else had the lock for all of the time that one was ready to wait. */
+/** The lock was not granted in time. It may be free, if the server is in its quiet time. */
 class LockBusy extends RuntimeException
 {
 }
@@ -117,7 +117,7 @@ final class RedisLock
         $token = self::send($redis, 'LOCK.ACQUIRE', $name, ...$words);
         // For nil, Redis answers false and RedisCluster null.
         if ($token === false || $token === null) {
-            throw new LockBusy("$name is locked by somebody else");
+            throw new LockBusy("$name was not granted in time");
         }
         return new self($redis, $name, $owner, $ttlMs, $watchdog, $token);
     }

@@ -74,8 +74,8 @@ $work = function ($lock) use ($beside, $tokenOf, &$waiter) {
     });
     $lock->check();
     $enter = fn (?int $waitMs) => fn () => RedisLock::with($beside, NAME, TTL_MS, $waitMs, $tokenOf);
-    expect(LockBusy::class, 'somebody else', $enter(null));
-    expect(LockBusy::class, 'somebody else', $enter(1));
+    expect(LockBusy::class, 'not granted', $enter(null));
+    expect(LockBusy::class, 'not granted', $enter(1));
     $waiter = popen(escapeshellarg(PHP_BINARY) . ' ' . escapeshellarg(__FILE__) . ' wait-in-line', 'r');
     waitUntil('somebody waits', fn () => count(command($beside, 'LOCK.QUEUE')) === 1);
     return $lock->token;

@@ -50,8 +50,8 @@ first = RedisLock.with(redis, NAME, ttl_ms: TTL_MS, wait_ms: PATIENCE_MS) do |lo
     before.positive? && left > before
   end
   lock.check
-  expect(RedisLock::Busy, 'else') { RedisLock.with(beside, NAME, ttl_ms: TTL_MS) { raise 'in' } }
-  expect(RedisLock::Busy, 'else') do
+  expect(RedisLock::Busy, 'not granted') { RedisLock.with(beside, NAME, ttl_ms: TTL_MS) { raise 'in' } }
+  expect(RedisLock::Busy, 'not granted') do
     RedisLock.with(beside, NAME, ttl_ms: TTL_MS, wait_ms: 1) { raise 'in' }
   end
   waiter = Thread.new do

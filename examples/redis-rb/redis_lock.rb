@@ -16,7 +16,7 @@ require 'securerandom'
 # its client in an instance variable, or the renewals have to share that client with the job.
 # Redis::Namespace does not prefix lock commands, so put its prefix into the name.
 class RedisLock
-  # Somebody else had the lock for all of the time that one was ready to wait.
+  # The lock was not granted in time. It may be free, if the server is in its quiet time.
   class Busy < StandardError; end
 
   # The lock was no longer held, so what was done under it may have met work of others.
@@ -62,7 +62,7 @@ class RedisLock
     words = ['LOCK.ACQUIRE', name, @owner, ttl_ms, 'REQID', SecureRandom.hex]
     words.push('BLOCK', wait_ms) if wait_ms
     @token = redis.call(*words)
-    raise Busy, "#{name} is locked by somebody else" if @token.nil?
+    raise Busy, "#{name} was not granted in time" if @token.nil?
   end
 
   # Renews the lease every third of it, over a connection of its own, as the work may keep this one
