@@ -25,7 +25,7 @@ struct LoadedModule {
 
 /// Returns a note for each of our modules that is loaded, and that the startup configuration would not load.
 pub(super) fn dropped_modules(ctx: Context<'_>, startup: &StartupConfig) -> Vec<String> {
-    if !startup.unreadable_sources.is_empty() || startup.may_miss_includes {
+    if !startup.unreadable_sources.is_empty() || startup.has_relative_include {
         return Vec::new();
     }
     let loaded = loaded_modules(ctx);

@@ -36,9 +36,9 @@ pub(crate) struct StartupConfig {
     pub(super) directives: Vec<Directive>,
     /// The names of the sources that could not be read.
     pub(super) unreadable_sources: Vec<String>,
-    /// Whether an `include` with a relative wildcard matched no file. It may have matched some in the directory in
-    /// which the server started.
-    pub(super) may_miss_includes: bool,
+    /// Whether an `include` has a relative path. A later `dir` changes the working directory, so that path may now lead
+    /// to other files than it did at startup.
+    pub(super) has_relative_include: bool,
     files_read: usize,
 }
 
@@ -105,9 +105,8 @@ impl StartupConfig {
         match words.first() {
             Some(pattern) if name == "include" => {
                 let pattern = Path::new(pattern);
-                let paths = expand_include_pattern(pattern);
-                self.may_miss_includes |= paths.is_empty() && pattern.is_relative();
-                for path in paths {
+                self.has_relative_include |= pattern.is_relative();
+                for path in expand_include_pattern(pattern) {
                     self.add_file(&path, Origin::IncludedFile);
                 }
             }

@@ -101,11 +101,14 @@ on_every_server! {
         symlink(&library, server.dir().join("link.so")).unwrap();
         let included = server.dir().join("more.conf");
         append_line(&server.dir().join("server.conf"), &format!("include {}", included.display()));
+        fs::write(server.dir().join("namesake.conf"), "").unwrap();
         for (line, has_note) in [
             ("# loadmodule ./mutex.so", true),
             ("loadmodule /elsewhere/libredis_quorum.so", true),
             ("include ./more.conf.d*", false),
             ("include missing.conf", false),
+            // At startup, this path may have led to a file in another directory.
+            ("include namesake.conf", false),
             ("LOADMODULE \"./mutex.so\" max-ttl 1000", false),
             ("loadmodule ./link.so", false),
             ("loadmodule /elsewhere/libredis_lock.so", false),
@@ -121,13 +124,14 @@ on_every_server! {
     }
 
     fn doctor_finds_loadmodule_on_a_command_line_that_the_process_title_hides(flavour) needs(own_config) {
-        // With `--include`, the server has no main configuration file.
-        let server = bare(flavour).command_line(&["--include", "server.conf"]).start();
+        // With `--include`, the server has no main configuration file. A relative path would suppress the note.
+        let include = ["--include", "/proc/self/cwd/server.conf"];
+        let server = bare(flavour).command_line(&include).start();
         load(&server, &module_path());
         let note = only_note(&server);
         let (_, option) = note.split_once("Add this to the command line: ").unwrap();
         let option: Vec<&str> = option.split(' ').collect();
-        for start in [&["--include", "server.conf"][..], &["server.conf"]] {
+        for start in [&include[..], &["server.conf"]] {
             let server = bare(flavour).command_line(&[start, &option].concat()).start();
             assert!(server.call("LOCK.ACQUIRE k o 1000").as_int() > 0);
             assert_no_note(&server);
