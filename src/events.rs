@@ -23,7 +23,7 @@ pub(crate) struct Subscriptions {
     event_loop: Subscription,
     /// Whether this Valkey version can leave a client in the wrong database after a module receives a keyspace event.
     /// If so, the `key_changes` subscription is used instead of most keyspace events.
-    pub(crate) has_event_db_bug: bool,
+    pub(crate) has_db_switch_bug: bool,
 }
 
 /// Which subscriptions the module currently needs.
@@ -48,7 +48,7 @@ impl Default for Subscriptions {
             disconnects: Subscription::new(&[Topic::Clients]),
             key_changes: Subscription::new(&[Topic::Keys]),
             event_loop: Subscription::new(&[Topic::EventLoop]),
-            has_event_db_bug: false,
+            has_db_switch_bug: false,
         }
     }
 }
@@ -96,7 +96,7 @@ const CLASSES: [EventClass; 5] = [
 const WITH_EVENT_DB_BUG: [[u32; 3]; 2] = [[8, 1, 0], [9, 1, 2]];
 
 /// Whether a Valkey version, given as `major.minor.patch`, is in the range `WITH_EVENT_DB_BUG`.
-fn has_event_db_bug(version: &str) -> bool {
+fn has_db_switch_bug(version: &str) -> bool {
     let mut parts = version.split('.').map(|part| part.parse().unwrap_or(0));
     let version = [(); 3].map(|()| parts.next().unwrap_or(0));
     let [first, fixed] = WITH_EVENT_DB_BUG;
@@ -111,8 +111,8 @@ impl Subscriptions {
         ctx: Context<'_>,
     ) -> Result<(), String> {
         let version = ctx.info(c"server", c"valkey_version");
-        if version.is_some_and(|version| has_event_db_bug(&version)) {
-            self.has_event_db_bug = true;
+        if version.is_some_and(|version| has_db_switch_bug(&version)) {
+            self.has_db_switch_bug = true;
             self.lock_events = Subscription::new(&LOCKS_WITH_EVENT_DB_BUG);
         }
         match ALWAYS.iter().find(|topic| !ctx.listen::<M>(**topic)) {
@@ -157,7 +157,7 @@ impl Subscriptions {
 
     /// Each optional subscription, and whether it is needed.
     fn with_needs(&mut self, needs: NeededSubscriptions) -> [(&mut Subscription, bool); 4] {
-        let needs_changes = needs.evictions || needs.key_changes && self.has_event_db_bug;
+        let needs_changes = needs.evictions || needs.key_changes && self.has_db_switch_bug;
         [
             (&mut self.lock_events, needs.key_changes),
             (&mut self.disconnects, needs.disconnects),
@@ -214,7 +214,7 @@ mod tests {
             ("9.1.2", false),
             ("10.0.0", false),
         ] {
-            assert_eq!(has_event_db_bug(version), is_so, "{version}");
+            assert_eq!(has_db_switch_bug(version), is_so, "{version}");
         }
     }
 }

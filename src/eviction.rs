@@ -8,7 +8,7 @@ use std::mem;
 /// Tracks whether `maxmemory-policy` can evict locks, and rate-limits the log.
 #[derive(Default)]
 pub(crate) struct EvictionMonitor {
-    is_possible: bool,
+    can_evict_locks: bool,
     last_logged: Option<MonotonicMillis>,
 }
 
@@ -18,8 +18,8 @@ const LOG_EVERY_MS: u64 = 60_000;
 impl EvictionMonitor {
     /// Reads the eviction policy, and warns if it has become unsafe.
     pub(crate) fn reload_policy(&mut self, ctx: Context<'_>) {
-        let was_possible = mem::replace(&mut self.is_possible, ctx.may_evict());
-        if was_possible || !self.is_possible {
+        let was_possible = mem::replace(&mut self.can_evict_locks, ctx.may_evict());
+        if was_possible || !self.can_evict_locks {
             return;
         }
         ctx.warn(
@@ -28,8 +28,8 @@ impl EvictionMonitor {
     }
 
     /// Whether locks can be evicted. If so, the module subscribes to key removals to count the evicted locks.
-    pub(crate) fn is_possible(&self) -> bool {
-        self.is_possible
+    pub(crate) fn can_evict_locks(&self) -> bool {
+        self.can_evict_locks
     }
 
     /// Logs the number of evicted locks, at most once per `LOG_EVERY_MS`.

@@ -34,7 +34,7 @@ impl GuardableCommands {
     pub(crate) fn cached(&self, name: &[u8], first: Option<&[u8]>) -> Option<CommandProperties> {
         let by_name = self.0.get(name);
         by_name
-            .or_else(|| self.0.get(&full_name(name, first)?))
+            .or_else(|| self.0.get(&name_with_subcommand(name, first)?))
             .copied()
     }
 
@@ -51,7 +51,7 @@ impl GuardableCommands {
         let first = args.next().map(Arg::bytes);
         let guarded = match self.cached(name, first) {
             Some(guarded) => guarded,
-            None => self.look_up::<M>(ctx, name, first)?,
+            None => self.check_with_command_info::<M>(ctx, name, first)?,
         };
         if guarded.waits_for_replicas && ctx.has_replicas() {
             let reason = "it may block until the replicas have it";
@@ -62,7 +62,7 @@ impl GuardableCommands {
 
     /// Checks with `COMMAND INFO` whether a command may run under `LOCK.GUARD`. An allowed command is cached, unless it
     /// is a container of subcommands.
-    fn look_up<M: Module>(
+    fn check_with_command_info<M: Module>(
         &mut self,
         ctx: Context<'_>,
         name: &[u8],
@@ -77,7 +77,7 @@ impl GuardableCommands {
         if has_separator(name) || name.contains(&0) {
             return Err(Error::UnknownCommand(Printable::new(name)));
         }
-        let full_name = full_name(name, first);
+        let full_name = name_with_subcommand(name, first);
         let names: Vec<Vec<u8>> = full_name.into_iter().chain([name.to_vec()]).collect();
         let mut words: Vec<&[u8]> = vec![b"INFO"];
         words.extend(names.iter().map(Vec::as_slice));
@@ -138,7 +138,7 @@ fn has_separator(name: &[u8]) -> bool {
 }
 
 /// Builds `name|subcommand`, if the first argument could be a subcommand.
-fn full_name(name: &[u8], first: Option<&[u8]>) -> Option<Vec<u8>> {
+fn name_with_subcommand(name: &[u8], first: Option<&[u8]>) -> Option<Vec<u8>> {
     first
         .filter(|first| first.len() <= MAX_SUBCOMMAND && !has_separator(first))
         .map(|first| [name, b"|", first].concat())

@@ -8,11 +8,11 @@ use std::ffi::CStr;
 /// The main counters and gauges of `INFO lock`, as names and values. The server prefixes each name with `lock_`.
 pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
     let engine = &locks.engine;
-    let (stats, waits, node) = (&engine.stats, &engine.waits, &locks.node);
+    let (stats, waits, node) = (&engine.stats, &engine.waits, &locks.quorum_node);
     let waiters = waits.len() + node.waiters();
     let contended = waits.contended_len() + node.contended().len();
     vec![
-        (c"grants", stats.grants),
+        (c"grants", stats.immediate_grants),
         (c"reentries", stats.reentries),
         (c"repetitions", stats.retries),
         (c"refusals", stats.refusals),
@@ -22,7 +22,7 @@ pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
         (c"stale_renewals", stats.stale_renewals),
         (c"lost_leases", stats.lost_leases),
         (c"handovers", stats.handovers),
-        (c"expiries_with_waiters", stats.expiries),
+        (c"expiries_with_waiters", stats.handovers_after_expiry),
         (c"timeouts", stats.timeouts),
         (c"slow_timeouts", engine.monitor.slow_timeouts),
         (c"deadlocks", stats.deadlocks),
@@ -34,7 +34,7 @@ pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
         (c"watchdogs", engine.watches.len() as u64),
         (c"watchdog_renewals", stats.watchdog_renewals),
         (c"lost", stats.lost_watches),
-        (c"evicted_locks", stats.evicted),
+        (c"evicted_locks", stats.evicted_locks),
         (c"waiters", waiters as u64),
         (c"node_waiters", node.waiters() as u64),
         (c"kept_places", (waits.len() - waits.blocked_len()) as u64),
@@ -52,7 +52,7 @@ pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
             c"request_window_ms",
             engine.replays.window_ms(clocks().monotonic.as_millis()),
         ),
-        (c"undelivered_grants", stats.undelivered),
+        (c"undelivered_grants", stats.undelivered_grants),
         (c"wait_ms_p50", stats.wait_times.percentile(50.0)),
         (c"wait_ms_p90", stats.wait_times.percentile(90.0)),
         (c"wait_ms_p99", stats.wait_times.percentile(99.0)),
@@ -104,15 +104,15 @@ pub(crate) fn duration_fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
     let is_exempt = |key: &[u8]| monitor.long_held_keys.matches(key);
     let own = locks.engine.waits.oldest_wait_start(is_exempt);
     let own_ms = own.map(|since| now.monotonic.as_millis().0.saturating_sub(since.0));
-    let of_quorum = locks.node.oldest(is_exempt);
+    let of_quorum = locks.quorum_node.oldest(is_exempt);
     let quorum_ms = of_quorum.map(|since| since.age_ms(now.wall.as_millis()).unsigned_abs());
     let oldest_ms = own_ms.max(quorum_ms).unwrap_or(0);
 
     let mut lines = vec![(c"oldest_wait_ms", oldest_ms)];
-    lines.extend(WAIT_BUCKETS.into_iter().zip(waits.cumulative()));
+    lines.extend(WAIT_BUCKETS.into_iter().zip(waits.cumulative_counts()));
     lines.push((c"wait_ms_le_inf", waits.count));
     lines.push((c"wait_ms_sum", waits.sum_ms));
-    lines.extend(HOLD_BUCKETS.into_iter().zip(holds.cumulative()));
+    lines.extend(HOLD_BUCKETS.into_iter().zip(holds.cumulative_counts()));
     lines.push((c"hold_ms_le_inf", holds.count));
     lines.push((c"hold_ms_sum", holds.sum_ms));
     lines

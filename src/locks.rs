@@ -24,7 +24,7 @@ pub(crate) struct Locks {
     pub(crate) max_ttl_ms: u64,
     /// `lock.max-request-memory`, the size limit of the cache that recognizes retried requests by their `REQID`. The
     /// cache is also limited to an eighth of `maxmemory`.
-    pub(crate) max_request_bytes: u64,
+    pub(crate) max_request_memory_bytes: u64,
     /// `lock.max-keys`, the maximum number of keys in one `LOCK.MACQUIRE`, `LOCK.MRENEW` or `LOCK.MRELEASE`.
     pub(crate) max_keys: u64,
     /// `lock.max-keep`, the longest time for which a `QUEUE` request may ask to keep its position in the queue.
@@ -39,8 +39,9 @@ pub(crate) struct Locks {
     pub(crate) hold_back: HoldBack,
     pub(crate) leaving_replicas: LeavingReplicas,
     /// This server's state as a quorum node.
-    pub(crate) node: Node,
-    /// Whether the last clean-up of expired quorum leases in `node` ran out of time, so that the timer must resume it.
+    pub(crate) quorum_node: Node,
+    /// Whether the last clean-up of expired quorum leases in `quorum_node` ran out of time, so that the timer must
+    /// resume it.
     pub(crate) has_expired_promises: bool,
     pub(crate) deprecated: DeprecatedSettings,
     pub(crate) guardable_commands: GuardableCommands,

@@ -18,7 +18,7 @@ pub(crate) struct MarkerFile {
 
 impl MarkerFile {
     /// Checks whether the marker exists. To be safe, an I/O error counts as present.
-    pub(crate) fn find(path: PathBuf) -> Self {
+    pub(crate) fn check_on_disk(path: PathBuf) -> Self {
         let is_on_disk = path.try_exists().unwrap_or(true);
         Self { path, is_on_disk }
     }

@@ -35,11 +35,11 @@ pub(crate) struct MemoryGuard<M> {
     write_counters: Option<[u64; 2]>,
     /// The transactions whose `LOCK.GUARD` commands may be refused for lack of memory, by client id. Each contains only
     /// `LOCK.GUARD` and `HARMLESS` commands.
-    transactions: HashMap<u64, Transaction>,
+    transactions: HashMap<u64, GuardedTransaction>,
 }
 
 #[derive(Clone, Copy)]
-enum Transaction {
+enum GuardedTransaction {
     Queued {
         needs_memory: bool,
     },
@@ -76,11 +76,13 @@ impl<M: Module> MemoryGuard<M> {
         let before = self.transactions.remove(&client);
         let needs_memory = match before {
             _ if command.is(b"MULTI") => Some(false),
-            Some(Transaction::Queued { needs_memory }) if command.is(b"LOCK.GUARD") => command
-                .word(3)
-                .and_then(|name| guardable.cached(name, command.word(4)))
-                .map(|guarded| needs_memory || guarded.needs_memory),
-            Some(Transaction::Queued { needs_memory }) => {
+            Some(GuardedTransaction::Queued { needs_memory }) if command.is(b"LOCK.GUARD") => {
+                command
+                    .word(3)
+                    .and_then(|name| guardable.cached(name, command.word(4)))
+                    .map(|guarded| needs_memory || guarded.needs_memory)
+            }
+            Some(GuardedTransaction::Queued { needs_memory }) => {
                 let is_harmless = HARMLESS.into_iter().any(|name| command.is(name));
                 is_harmless.then_some(needs_memory)
             }
@@ -91,27 +93,31 @@ impl<M: Module> MemoryGuard<M> {
                 self.transactions.clear();
             }
             self.transactions
-                .insert(client, Transaction::Queued { needs_memory });
+                .insert(client, GuardedTransaction::Queued { needs_memory });
         }
     }
 
     /// Whether to refuse an acquire because memory is full. It is never refused in a transaction, or in a script that
     /// may already have written.
     pub(crate) fn refuses_acquire(&mut self, ctx: Context<'_>, key: &[u8]) -> bool {
-        self.is_full(ctx, key) && !ctx.is_in_transaction() && !self.may_have_written(ctx)
+        self.is_full(ctx, key) && !ctx.is_in_transaction() && !self.script_may_have_written(ctx)
     }
 
     /// Decides how `maxmemory` applies to a `LOCK.GUARD`. Either fails with `OOM`, or returns whether the server should
     /// apply its own memory check to the guarded command.
-    pub(crate) fn admit_guard(&mut self, ctx: Context<'_>, key: &[u8]) -> Result<Memory, Error> {
+    pub(crate) fn memory_check_for_guard(
+        &mut self,
+        ctx: Context<'_>,
+        key: &[u8],
+    ) -> Result<Memory, Error> {
         if ctx.is_in_transaction() {
             let is_full = self.is_full(ctx, key);
             if let Some(transaction) = self.transactions.get_mut(&ctx.client_id()) {
                 let is_refused = match *transaction {
-                    Transaction::Queued { needs_memory } => needs_memory && is_full,
-                    Transaction::Running { is_refused } => is_refused,
+                    GuardedTransaction::Queued { needs_memory } => needs_memory && is_full,
+                    GuardedTransaction::Running { is_refused } => is_refused,
                 };
-                *transaction = Transaction::Running { is_refused };
+                *transaction = GuardedTransaction::Running { is_refused };
                 if is_refused {
                     return Err(Error::OutOfMemory);
                 }
@@ -122,7 +128,7 @@ impl<M: Module> MemoryGuard<M> {
         // aborted halfway. Also skip the check if memory is not full now. The server goes by the memory state at the
         // script's start, so it could refuse a script that has freed memory since.
         let is_checked =
-            !ctx.is_in_script() || self.is_full(ctx, key) && !self.may_have_written(ctx);
+            !ctx.is_in_script() || self.is_full(ctx, key) && !self.script_may_have_written(ctx);
         Ok(if is_checked {
             Memory::Checked
         } else {
@@ -141,7 +147,7 @@ impl<M: Module> MemoryGuard<M> {
     }
 
     /// Whether the request comes from a script that may already have written, and so must not be aborted.
-    fn may_have_written(&self, ctx: Context<'_>) -> bool {
+    fn script_may_have_written(&self, ctx: Context<'_>) -> bool {
         ctx.is_in_script()
             && self
                 .write_counters

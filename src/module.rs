@@ -43,9 +43,9 @@ impl Module for Locks {
 
     fn loaded(&mut self, ctx: Context<'_>) -> Result<(), String> {
         self.subscriptions.subscribe_permanent::<Self>(ctx)?;
-        deprecated::settings::on_event(ctx, self, &Event::ModuleLoaded);
+        deprecated::settings::sync_aliases_on_event(ctx, self, &Event::ModuleLoaded);
         self.loaded_at = Some(SystemClocks::read());
-        self.settings_changed(ctx);
+        self.apply_settings(ctx);
         self.begin_quiet_after_start(ctx);
         self.hold_back.resume_from_note::<Self>(ctx);
         if let Some(objection) = missing_commands_warning(ctx) {
@@ -55,7 +55,7 @@ impl Module for Locks {
     }
 
     fn can_unload(&self) -> bool {
-        !self.quiet.listens_to_cluster && !self.hold_back.is_active()
+        !self.quiet.listens_to_cluster && !self.hold_back.has_priority_to_restore()
     }
 
     fn next_wakeup(&mut self, ctx: Context<'_>) -> Wakeup {
@@ -66,21 +66,21 @@ impl Module for Locks {
             let key = key.into();
             self.engine.waits.schedule_recheck(LockName { db, key });
         }
-        let calls = self.node.next_due().map(MonotonicMillis::as_micros);
+        let calls = self.quorum_node.next_due().map(MonotonicMillis::as_micros);
         let marker = self.marker_removal_time().map(MonotonicMillis::as_micros);
         let wakeup = self
             .engine
             .next_wakeup()
             .with_deadline(calls)
             .with_deadline(marker);
-        let wakeup = wakeup.with_deadline(self.engine.announcements.next_due());
+        let wakeup = wakeup.with_deadline(self.engine.grant_messages.next_due());
         Wakeup {
             at_once: wakeup.at_once
                 || self.has_unneeded_subscriptions
                 || self.has_expired_promises
-                || self.node.has_notifications(),
-            wall: wakeup.expiry.map(|at| at.0),
-            monotonic: wakeup.monotonic.map(|at| at.0),
+                || self.quorum_node.has_notifications(),
+            wall: wakeup.wall_deadline.map(|at| at.0),
+            monotonic: wakeup.monotonic_deadline.map(|at| at.0),
         }
     }
 
@@ -88,12 +88,12 @@ impl Module for Locks {
         self.has_unneeded_subscriptions = false;
         let now = clocks();
         self.engine.time_out_waiters(now);
-        self.node.run_timers(now, SLICE);
+        self.quorum_node.run_timers(now, SLICE);
         if self.has_expired_promises {
             self.forget_expired_promises(now);
         }
-        self.publish_notifications(ctx);
-        self.remove_markers(ctx);
+        self.notify_quorum_coordinators(ctx);
+        self.remove_unneeded_markers(ctx);
         let is_done = self.run_engine(ctx, now);
         let needs = self.needed_subscriptions();
         self.subscriptions.stop_unneeded::<Self>(ctx, needs);
@@ -101,14 +101,14 @@ impl Module for Locks {
     }
 
     fn on_event(&mut self, ctx: Context<'_>, event: Event<'_>) -> bool {
-        deprecated::settings::on_event(ctx, self, &event);
+        deprecated::settings::sync_aliases_on_event(ctx, self, &event);
         match event {
             Event::DatabasesSwapped | Event::SlotsMoved => {
                 self.engine.waits.schedule_recheck_of_all();
             }
             Event::Flushed(db) => {
                 if db.is_none_or(|db| db == node::DB) {
-                    self.node.flushed();
+                    self.quorum_node.flushed();
                 }
                 self.engine.waits.schedule_recheck_of_all();
             }
@@ -143,7 +143,7 @@ impl Module for Locks {
             // A grant's Pub/Sub message must wait for the AOF as a reply does. The messages can be marked as ready now,
             // because their timer runs only after the AOF flush that the server attempts before it sleeps.
             Event::BeforeSleep => {
-                self.engine.announcements.mark_persisted();
+                self.engine.grant_messages.mark_persisted();
                 return false;
             }
             Event::ModuleLoaded | Event::ModuleUnloaded => {
@@ -152,13 +152,13 @@ impl Module for Locks {
             }
             Event::SettingsChanged(names) => {
                 self.hold_back.on_settings(ctx, &names);
-                self.settings_changed(ctx);
+                self.apply_settings(ctx);
                 self.write_markers(ctx);
             }
             Event::ReplicasChanged => {
                 self.leaving_replicas
                     .on_replicas_changed(monotonic_clock().as_millis());
-                self.check_replicas(ctx);
+                self.update_replica_dependence(ctx);
             }
             Event::Key(change, name, key) => return self.on_key_removed(ctx, change, name, &key),
         }
@@ -180,11 +180,11 @@ impl Module for Locks {
     }
 
     fn begin_rewrite(&mut self, ctx: Context<'_>) -> bool {
-        self.hold_back.begin_rewrite(ctx)
+        self.hold_back.begin_config_correction(ctx)
     }
 
     fn end_rewrite(&mut self, ctx: Context<'_>, outcome: Result<(), String>) {
-        self.hold_back.end_rewrite(ctx, outcome);
+        self.hold_back.end_config_correction(ctx, outcome);
     }
 
     fn reply(message: &PendingReply) -> Result<Reply, Error> {
@@ -203,7 +203,7 @@ impl Module for Locks {
     }
 
     fn on_client_gone(&mut self, handle: Handle) -> Reply {
-        let gone = self.engine.on_client_gone(handle, clocks());
+        let gone = self.engine.detach_blocked_client(handle, clocks());
         let is_kept = gone.is_some_and(|(client, is_kept)| {
             client.free_handle();
             is_kept
@@ -271,7 +271,7 @@ impl Locks {
     fn forget_expired_promises(&mut self, now: Now) {
         let end = now.monotonic.0.saturating_add(TIME_BUDGET_US);
         loop {
-            self.has_expired_promises = self.node.reclaim_memory(now, SLICE);
+            self.has_expired_promises = self.quorum_node.reclaim_memory(now, SLICE);
             if !self.has_expired_promises || monotonic_clock().0 >= end {
                 return;
             }
@@ -279,7 +279,7 @@ impl Locks {
     }
 
     /// Applies the current module and server settings.
-    fn settings_changed(&mut self, ctx: Context<'_>) {
+    fn apply_settings(&mut self, ctx: Context<'_>) {
         let now = monotonic_clock().as_millis();
         self.engine.max_ttl.set(self.max_ttl_ms, now);
         self.eviction.reload_policy(ctx);
@@ -287,7 +287,7 @@ impl Locks {
         self.reload_replay_memory_limit(ctx);
         self.memory_guard.sample_write_counters(ctx);
         self.configure_monitor();
-        self.check_replicas(ctx);
+        self.update_replica_dependence(ctx);
     }
 
     /// Runs periodic housekeeping, such as freeing spare memory and asking the timer to stop unneeded subscriptions.
@@ -325,15 +325,16 @@ impl Locks {
         key: &KeyView<'_>,
     ) -> bool {
         if change == KeyChange::Evicted && has_module_format(key) {
-            self.engine.stats.evicted += 1;
-            self.eviction.log_evictions(ctx, self.engine.stats.evicted);
+            self.engine.stats.evicted_locks += 1;
+            self.eviction
+                .log_evictions(ctx, self.engine.stats.evicted_locks);
         }
-        self.subscriptions.has_event_db_bug && self.schedule_recheck(ctx, name, change.into())
+        self.subscriptions.has_db_switch_bug && self.schedule_recheck(ctx, name, change.into())
     }
 
     /// Handles a key that was changed outside the module. If the key has waiters, schedules a check of whether they can
-    /// get the lock now. If a quorum lock was deleted, tells `node` that it is free. Returns whether to reschedule the
-    /// timer.
+    /// get the lock now. If a quorum lock was deleted, tells `quorum_node` that it is free. Returns whether to
+    /// reschedule the timer.
     ///
     /// The key must not be opened here. If a command has just set its expiry to a time in the past, Redis 7.0 would
     /// delete the key on opening it, and replicate the deletion before the command that caused it.
@@ -343,7 +344,7 @@ impl Locks {
             key: key.bytes(),
         };
         if change == ExternalChange::Deleted && lock.db == node::DB {
-            self.node.key_deleted(lock, clocks());
+            self.quorum_node.key_deleted(lock, clocks());
         }
         let waits = &mut self.engine.waits;
         let name = waits.contended_name(lock);
@@ -351,14 +352,14 @@ impl Locks {
             waits.on_key_changed(name, change != ExternalChange::Other);
             return true;
         }
-        self.node.has_notifications()
+        self.quorum_node.has_notifications()
     }
 
     /// Notifies quorum coordinators, over Pub/Sub, that one of their waiting requests may now get its lock. Each
     /// message has the request's arrival time, which identifies it, and the key. At most `NOTIFICATIONS_AT_ONCE` are
     /// sent, and the timer sends the rest.
-    pub(crate) fn publish_notifications(&mut self, ctx: Context<'_>) {
-        for call in self.node.take_notifications(NOTIFICATIONS_AT_ONCE) {
+    pub(crate) fn notify_quorum_coordinators(&mut self, ctx: Context<'_>) {
+        for call in self.quorum_node.take_notifications(NOTIFICATIONS_AT_ONCE) {
             let since = call.place.since.get().to_string();
             let message = [since.as_bytes(), b" ", &call.key].concat();
             let channel = [CHANNEL.as_bytes(), &call.place.channel].concat();
@@ -368,22 +369,22 @@ impl Locks {
 
     /// Whether the module needs key events, because it has waiters, or tracks a lock as a quorum node.
     fn needs_key_events(&self) -> bool {
-        !self.engine.waits.is_empty() || !self.node.is_idle()
+        !self.engine.waits.is_empty() || !self.quorum_node.is_idle()
     }
 
     /// Limits the clients that block on locks to 90 % of `maxclients`, so that a holder can still connect to release
     /// its lock.
     fn reload_maxclients(&mut self, ctx: Context<'_>) {
         let max: u64 = ctx.setting("maxclients").parse().unwrap_or(u64::MAX);
-        self.engine.limits.blocked = max - max / 10;
+        self.engine.wait_limits.blocked = max - max / 10;
     }
 
     /// Sets the memory limit of the cache that recognizes retried requests, from `lock.max-request-memory`. The setting
     /// is capped at an eighth of `maxmemory`, because the cache counts towards `maxmemory` and cannot be evicted.
     fn reload_replay_memory_limit(&mut self, ctx: Context<'_>) {
         let bytes = match ctx.setting("maxmemory").parse::<u64>() {
-            Ok(max) if max > 0 => self.max_request_bytes.min(max / 8),
-            _ => self.max_request_bytes,
+            Ok(max) if max > 0 => self.max_request_memory_bytes.min(max / 8),
+            _ => self.max_request_memory_bytes,
         };
         self.engine.replays.max_bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
     }
@@ -406,8 +407,9 @@ impl Locks {
             key_changes: self.needs_key_events(),
             disconnects: !self.engine.watches.is_empty()
                 || self.engine.waits.orphans.has_tracked_waiters(),
-            event_loop: !self.engine.announcements.is_empty() || self.hold_back.is_active(),
-            evictions: self.eviction.is_possible(),
+            event_loop: !self.engine.grant_messages.is_empty()
+                || self.hold_back.has_priority_to_restore(),
+            evictions: self.eviction.can_evict_locks(),
         }
     }
 }

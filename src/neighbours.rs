@@ -10,14 +10,14 @@ use module_api::{Context, Value, call, is_module_loaded};
 /// The modules that never block a client in a keyspace event: ours, and Valkey's script engine.
 const HARMLESS: [&[u8]; 3] = [b"lock", b"quorum", b"lua"];
 
-/// Caches the result of [`may_block`] until a module is loaded or unloaded.
+/// Caches the result of [`others_may_block_clients`] until a module is loaded or unloaded.
 #[derive(Default)]
 pub(crate) struct OtherModules(Option<bool>);
 
 impl OtherModules {
     /// Whether another module could block a client in a keyspace event.
-    pub(crate) fn may_block(&mut self, ctx: Context<'_>) -> bool {
-        *self.0.get_or_insert_with(|| may_block(ctx))
+    pub(crate) fn may_block_clients(&mut self, ctx: Context<'_>) -> bool {
+        *self.0.get_or_insert_with(|| others_may_block_clients(ctx))
     }
 
     pub(crate) fn clear_cache(&mut self) {
@@ -26,8 +26,8 @@ impl OtherModules {
 }
 
 /// A warning for `LOCK.DOCTOR`, if guarded commands need the protection of a script and cannot get it.
-pub(crate) fn unprotected_guards(ctx: Context<'_>) -> Option<String> {
-    (may_block(ctx) && !ctx.can_run_script()).then(|| {
+pub(crate) fn unprotected_guards_warning(ctx: Context<'_>) -> Option<String> {
+    (others_may_block_clients(ctx) && !ctx.can_run_script()).then(|| {
         "LOCK.GUARD can crash this server if another module blocks clients in keyspace events, as valkey-search \
          does. The module prevents that with a script, but EVAL_RO is disabled or renamed, or Lua is missing. Remove \
          the line rename-command EVAL_RO, and deny that command by ACL rules instead. Until then, send LOCK.GUARD \
@@ -38,7 +38,7 @@ pub(crate) fn unprotected_guards(ctx: Context<'_>) -> Option<String> {
 
 /// A warning for `LOCK.DOCTOR` beside valkey-search. That module postpones the writes of a script, and then waits for
 /// threads that it has suspended for a snapshot (valkey-search#1260). No version is known to be free of that.
-pub(crate) fn freezing_guards(ctx: Context<'_>) -> Option<String> {
+pub(crate) fn guard_freeze_warning(ctx: Context<'_>) -> Option<String> {
     (is_valkey_9_or_later(ctx) && is_module_loaded(c"search")).then(|| {
         format!(
             "{NOTE}Beside valkey-search, guarded writes of indexed keys can freeze this server for good during a \
@@ -48,7 +48,7 @@ pub(crate) fn freezing_guards(ctx: Context<'_>) -> Option<String> {
     })
 }
 
-fn may_block(ctx: Context<'_>) -> bool {
+fn others_may_block_clients(ctx: Context<'_>) -> bool {
     is_valkey_9_or_later(ctx) && has_unknown_module(ctx)
 }
 

@@ -1,7 +1,7 @@
 //! Explains, for `LOCK.DOCTOR`, why the server currently refuses or delays writes, and so cannot grant locks. Pauses
 //! after a restart or failover are reported by `quiet/report.rs`.
 
-use crate::keys::{is_out_of_memory, write_error};
+use crate::keys::{all_writes_refusal_text, is_out_of_memory};
 use crate::locks::Locks;
 use module_api::{Context, call};
 
@@ -31,7 +31,7 @@ fn cause(ctx: Context<'_>, locks: &Locks) -> Option<&'static str> {
     {
         return Some("the cluster is down (CLUSTERDOWN). See CLUSTER NODES.");
     }
-    match write_error(ctx, PROBE_KEY) {
+    match all_writes_refusal_text(ctx, PROBE_KEY) {
         Some(error) if error.starts_with(b"NOREPLICAS") => Some(
             "fewer replicas are in sync than min-replicas-to-write demands (NOREPLICAS). See INFO replication.",
         ),

@@ -19,25 +19,25 @@ pub(crate) const SETTINGS: &[Setting<Locks>] = &[
         &mut locks.max_keys
     }),
     Setting::number(c"max-waiters", 100_000, 0..=MAX_WAITERS, |locks| {
-        &mut locks.engine.limits.total
+        &mut locks.engine.wait_limits.total
     }),
     Setting::number(c"max-waiters-per-key", 10_000, 0..=MAX_WAITERS, |locks| {
-        &mut locks.engine.limits.per_lock
+        &mut locks.engine.wait_limits.per_lock
     }),
     Setting::number(c"max-waiters-per-user", 100_000, 0..=MAX_WAITERS, |locks| {
-        &mut locks.engine.limits.per_user
+        &mut locks.engine.wait_limits.per_user
     }),
     Setting::number(
         c"max-waiters-per-client",
         10_000,
         0..=MAX_WAITERS,
-        |locks| &mut locks.engine.limits.per_client,
+        |locks| &mut locks.engine.wait_limits.per_client,
     ),
     Setting::number(c"max-keep", 60_000, 1..=DAY_MS, |locks| {
         &mut locks.max_keep_ms
     }),
     Setting::number(c"max-request-memory", 64 << 20, 1..=(1 << 30), |locks| {
-        &mut locks.max_request_bytes
+        &mut locks.max_request_memory_bytes
     }),
     Setting::number(
         c"max-watches-per-client",
@@ -55,7 +55,7 @@ pub(crate) const SETTINGS: &[Setting<Locks>] = &[
         c"max-renewals-per-user",
         100_000,
         0..=MAX_WAITERS,
-        |locks| &mut locks.engine.watches.limits.renewals_per_user,
+        |locks| &mut locks.engine.watches.limits.user_renewals_per_second,
     ),
     Setting::number(c"watchdog-min-ttl", 1, 1..=DAY_MS, |locks| {
         &mut locks.engine.watches.limits.min_ttl_ms
@@ -64,10 +64,10 @@ pub(crate) const SETTINGS: &[Setting<Locks>] = &[
         &mut locks.engine.watches.limits.max_hold_ms
     }),
     Setting::number(c"slowlog-hold-time", 1_000, 0..=MAX_TTL_MS, |locks| {
-        &mut locks.engine.monitor.slow_hold_ms
+        &mut locks.engine.monitor.slow_hold_threshold_ms
     }),
     Setting::number(c"slowlog-wait-time", 1_000, 0..=MAX_TTL_MS, |locks| {
-        &mut locks.engine.monitor.slow_wait_ms
+        &mut locks.engine.monitor.slow_wait_threshold_ms
     }),
     Setting::number(c"slowlog-max-len", 256, 0..=10_000, |locks| {
         &mut locks.slowlog_max_len

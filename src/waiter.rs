@@ -30,11 +30,11 @@ impl Caller for CommandCaller<'_> {
         ClientId(self.ctx.client_id())
     }
 
-    fn with_user<R>(&self, look: impl FnOnce(&[u8]) -> R) -> R {
+    fn with_user_name<R>(&self, look: impl FnOnce(&[u8]) -> R) -> R {
         self.ctx.with_user(look)
     }
 
-    fn is_in_acl(&self, user: &[u8]) -> bool {
+    fn is_user_in_acl(&self, user: &[u8]) -> bool {
         self.ctx.is_in_acl(user)
     }
 

@@ -82,15 +82,15 @@ fn used(hold: &Hold<'_>) {
     let ttl = Ttl::from_millis(10).expect("in range");
     let renewed = renew(&state, owner, token, ttl, UnixMicros(1_000_000));
     assert_eq!(renewed, RenewDecision::Until(token, Deadline(1_010)));
-    let _ = state.hold_of(Requester::of(owner).owner);
+    let _ = state.hold_of(Requester::for_owner(owner).owner);
 }
 
 /// Checks that a sorted set member parses as at most one kind (holder, token or request id), and encodes back to the
 /// same bytes.
 fn member(data: &[u8]) {
-    let holder = share::owner_of_holder(data);
-    let token = share::owner_of_token(data);
-    let grant = share::owner_of_grant(data);
+    let holder = share::owner_of_holder_member(data);
+    let token = share::owner_of_token_member(data);
+    let grant = share::owner_of_grant_member(data);
     if let Some(owner) = holder {
         assert_eq!(share::holder_member(owner).as_slice(), data);
         assert_eq!((token, grant), (None, None));

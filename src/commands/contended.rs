@@ -27,9 +27,9 @@ impl Command<Locks> for Contended {
         let options = Options::parse(&mut args, &[Word::Count])?;
 
         let count = options.count.unwrap_or(DEFAULT_COUNT);
-        let mut locks = module.engine.waits.contended(ctx.db(), count);
-        if ctx.db() == DB && module.node.waiters() > 0 {
-            add_quorum_queues(&mut locks, module, count);
+        let mut locks = module.engine.waits.most_contended_locks(ctx.db(), count);
+        if ctx.db() == DB && module.quorum_node.waiters() > 0 {
+            merge_quorum_queues(&mut locks, module, count);
         }
         Ok(Reply::Array(
             locks
@@ -43,8 +43,8 @@ impl Command<Locks> for Contended {
 }
 
 /// Merges the queues that this server keeps as a quorum node into `locks`, and keeps the `count` longest.
-fn add_quorum_queues(locks: &mut Vec<(Rc<[u8]>, usize)>, module: &Locks, count: usize) {
-    let of_quorum = module.node.contended().take(count);
+fn merge_quorum_queues(locks: &mut Vec<(Rc<[u8]>, usize)>, module: &Locks, count: usize) {
+    let of_quorum = module.quorum_node.contended().take(count);
     locks.extend(of_quorum.map(|(key, waiters)| (Rc::clone(key), waiters)));
     // A key with both local and quorum waiters gets one entry with the total.
     for (key, waiters) in locks.iter_mut() {

@@ -1,6 +1,6 @@
 //! `LOCK.DOCTOR [SETTINGS]`
 
-use crate::doctor::{examine, reported_settings, starts_after_rewrite_entry};
+use crate::doctor::{build_report, reported_settings, starts_after_rewrite_entry};
 use crate::error::Error;
 use crate::locks::Locks;
 use arguments::{Printable, end};
@@ -24,7 +24,7 @@ impl Command<Locks> for Doctor {
     fn run(ctx: Context<'_>, mut args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
         let bulk = |text: String| Reply::Bulk(text.into_bytes());
         let Some(option) = args.next() else {
-            let lines = examine(ctx, module).into_iter();
+            let lines = build_report(ctx, module).into_iter();
             return Ok(Reply::Array(lines.map(bulk).collect()));
         };
         if !option.bytes().eq_ignore_ascii_case(b"SETTINGS") {

@@ -3,7 +3,7 @@
 use super::node::waiter_count;
 use crate::clock::wall_clock;
 use crate::error::Error;
-use crate::keys::{HoldersSummary, holders, holders_with_token};
+use crate::keys::{HoldersSummary, summarize_holders, summarize_holders_with_token};
 use crate::locks::Locks;
 use crate::reply;
 use arguments::{Options, Word, required};
@@ -45,12 +45,15 @@ impl Command<Locks> for Info {
         let count = options.count.unwrap_or(SHOWN);
         let mut key = OpenKey::new(ctx, key);
         let holders = match options.token {
-            Some(token) => holders_with_token(&mut key, now, token)?,
-            None => holders(&mut key, now, count)?,
+            Some(token) => summarize_holders_with_token(&mut key, now, token)?,
+            None => summarize_holders(&mut key, now, count)?,
         };
         drop(key);
         if let Some(token) = holders.token {
-            module.engine.fence.observe(token, now.as_micros());
+            module
+                .engine
+                .token_generator
+                .raise_highest_if_plausible(token, now.as_micros());
         }
         Ok(describe(&holders, waiters, now))
     }

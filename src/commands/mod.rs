@@ -23,22 +23,22 @@ mod watched;
 
 use crate::locks::Locks;
 use module_api::Entry;
-pub(crate) use on_primary::OnPrimary;
+pub(crate) use on_primary::PrimaryOnly;
 
 /// The module's first version, used as the `since` version of the commands that it introduced.
 pub(crate) const FIRST: &std::ffi::CStr = c"0.1.0";
 
 /// The module's command table, apart from the deprecated commands.
 pub(crate) const COMMANDS: &[Entry<Locks>] = &[
-    Entry::of::<OnPrimary<acquire::Acquire>>(FIRST),
-    Entry::of::<OnPrimary<racquire::ReentrantAcquire>>(FIRST),
-    Entry::of::<OnPrimary<release::Release>>(FIRST),
-    Entry::of::<OnPrimary<renew::Renew>>(FIRST),
-    Entry::of::<OnPrimary<macquire::MultiAcquire>>(FIRST),
-    Entry::of::<OnPrimary<mrelease::MultiRelease>>(FIRST),
-    Entry::of::<OnPrimary<mrenew::MultiRenew>>(FIRST),
-    Entry::of::<OnPrimary<guard::Guard>>(FIRST),
-    Entry::of::<OnPrimary<node::Node>>(FIRST),
+    Entry::of::<PrimaryOnly<acquire::Acquire>>(FIRST),
+    Entry::of::<PrimaryOnly<racquire::ReentrantAcquire>>(FIRST),
+    Entry::of::<PrimaryOnly<release::Release>>(FIRST),
+    Entry::of::<PrimaryOnly<renew::Renew>>(FIRST),
+    Entry::of::<PrimaryOnly<macquire::MultiAcquire>>(FIRST),
+    Entry::of::<PrimaryOnly<mrelease::MultiRelease>>(FIRST),
+    Entry::of::<PrimaryOnly<mrenew::MultiRenew>>(FIRST),
+    Entry::of::<PrimaryOnly<guard::Guard>>(FIRST),
+    Entry::of::<PrimaryOnly<node::Node>>(FIRST),
     Entry::of::<quiet::Quiet>(FIRST),
     Entry::of::<info::Info>(FIRST),
     Entry::of::<queue::Queue>(FIRST),

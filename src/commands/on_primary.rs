@@ -6,9 +6,9 @@ use module_api::{Args, Command, Context, Reply, Spec};
 use std::marker::PhantomData;
 
 /// Wraps a write command, so that it fails with `READONLY` on a replica where `lock.max-ttl` is set.
-pub(crate) struct OnPrimary<C>(PhantomData<C>);
+pub(crate) struct PrimaryOnly<C>(PhantomData<C>);
 
-impl<C: Command<Locks>> Command<Locks> for OnPrimary<C> {
+impl<C: Command<Locks>> Command<Locks> for PrimaryOnly<C> {
     const SPEC: &'static Spec = C::SPEC;
 
     fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {

@@ -65,6 +65,9 @@ fn describe(entry: &Entry) -> Reply {
             "duration",
             entry.duration_ms.map_or(Reply::Nil, Reply::unsigned),
         ),
-        ("holder", entry.holder.as_ref().map_or(Reply::Nil, name)),
+        (
+            "holder",
+            entry.holder_at_request.as_ref().map_or(Reply::Nil, name),
+        ),
     ])
 }

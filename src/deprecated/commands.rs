@@ -5,7 +5,7 @@
 //! `LOCK.QEXTEND` replies 0 if only other readers hold the lock, and `LOCK.QUNVOTE` has no `PLACE` option.
 
 use crate::commands::node::{end, extend, relock, settle, unvote, vote};
-use crate::commands::{FIRST, OnPrimary};
+use crate::commands::{FIRST, PrimaryOnly};
 use crate::error::Error;
 use crate::locks::Locks;
 use crate::reply;
@@ -16,12 +16,12 @@ use quorum::node::Window;
 use std::ffi::CStr;
 
 pub(crate) const COMMANDS: &[Entry<Locks>] = &[
-    Entry::of::<OnPrimary<Vote>>(FIRST),
-    Entry::of::<OnPrimary<Settle>>(FIRST),
-    Entry::of::<OnPrimary<Unvote>>(FIRST),
-    Entry::of::<OnPrimary<Extend>>(FIRST),
-    Entry::of::<OnPrimary<Relock>>(FIRST),
-    Entry::of::<OnPrimary<End>>(FIRST),
+    Entry::of::<PrimaryOnly<Vote>>(FIRST),
+    Entry::of::<PrimaryOnly<Settle>>(FIRST),
+    Entry::of::<PrimaryOnly<Unvote>>(FIRST),
+    Entry::of::<PrimaryOnly<Extend>>(FIRST),
+    Entry::of::<PrimaryOnly<Relock>>(FIRST),
+    Entry::of::<PrimaryOnly<End>>(FIRST),
 ];
 
 const KEY: ArgSpec = ArgSpec::new(c"key", ArgKind::Key);

@@ -15,7 +15,7 @@ const PACKAGED: &str = "/usr/lib/redis/modules/libredis_lock.so";
 impl DeprecatedSettings {
     /// Returns advice with the missing `loadmodule` line, if quorum nodes are configured but the coordinator module is
     /// not loaded.
-    pub(crate) fn missing_coordinator(&self, ctx: Context<'_>) -> Option<String> {
+    pub(crate) fn missing_coordinator_advice(&self, ctx: Context<'_>) -> Option<String> {
         if self.settings.nodes.is_empty() || is_module_loaded(MODULE) {
             return None;
         }
@@ -28,10 +28,10 @@ impl DeprecatedSettings {
         ))
     }
 
-    /// Logs the advice of `missing_coordinator` once. Called from the cron, when all modules have been loaded.
+    /// Logs the advice of `missing_coordinator_advice` once. Called from the cron, when all modules have been loaded.
     pub(crate) fn warn_of_missing_coordinator(&mut self, ctx: Context<'_>) {
         if !self.has_warned
-            && let Some(advice) = self.missing_coordinator(ctx)
+            && let Some(advice) = self.missing_coordinator_advice(ctx)
         {
             self.has_warned = true;
             ctx.warn(&format!("redis-lock: {advice}"));

@@ -20,7 +20,7 @@ const OF_COORDINATOR: [&CStr; 7] = [
 /// The names and values of the deprecated `INFO lock` fields.
 pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
     let values = info_numbers(coordinator::MODULE, OF_COORDINATOR);
-    let unclaimed = (c"unclaimed_grants", locks.engine.stats.undelivered);
+    let unclaimed = (c"unclaimed_grants", locks.engine.stats.undelivered_grants);
     OF_COORDINATOR
         .into_iter()
         .zip(values)

@@ -51,18 +51,18 @@ pub(crate) const SETTINGS: &[Setting<Locks>] = &[
 
 /// Synchronizes each deprecated `lock.quorum-NAME` setting with `quorum.NAME`, after a `CONFIG SET` or a module load.
 /// Does nothing until one of the deprecated settings has been changed from its default.
-pub(crate) fn on_event(ctx: Context<'_>, locks: &mut Locks, event: &Event<'_>) {
+pub(crate) fn sync_aliases_on_event(ctx: Context<'_>, locks: &mut Locks, event: &Event<'_>) {
     let is_loading = match event {
         Event::ModuleLoaded => true,
         Event::SettingsChanged(_) => false,
         _ => return,
     };
-    if !locks.deprecated.is_used {
+    if !locks.deprecated.was_ever_changed {
         let is_set = |alias: &&Setting<Locks>| alias.get(locks) != alias.default_value();
         let Some(alias) = SETTINGS.iter().find(is_set) else {
             return;
         };
-        locks.deprecated.is_used = true;
+        locks.deprecated.was_ever_changed = true;
         ctx.log(&format!(
             "redis-lock: lock.{} is a deprecated name for a setting of the module quorum, see docs/reference/compatibility.md",
             alias.name().to_string_lossy()
@@ -70,14 +70,14 @@ pub(crate) fn on_event(ctx: Context<'_>, locks: &mut Locks, event: &Event<'_>) {
     }
     if let Some(coordinator) = ctx.shared_settings() {
         for alias in SETTINGS {
-            sync(ctx, locks, alias, &coordinator, is_loading);
+            sync_alias(ctx, locks, alias, &coordinator, is_loading);
         }
     }
 }
 
 /// Gives the alias `lock.quorum-NAME` and the coordinator's `quorum.NAME` the same value. The alias wins if it has
 /// changed since the last synchronization. At load time, however, a non-default `quorum.NAME` takes precedence.
-fn sync(
+fn sync_alias(
     ctx: Context<'_>,
     locks: &mut Locks,
     alias: &Setting<Locks>,

@@ -9,7 +9,7 @@ use std::ffi::CStr;
 pub(crate) struct DeprecatedSettings {
     pub(super) settings: Settings,
     /// Whether any deprecated setting has ever had a non-default value.
-    pub(super) is_used: bool,
+    pub(super) was_ever_changed: bool,
     /// Each setting's value at the last synchronization.
     pub(super) synced_values: HashMap<&'static CStr, String>,
     /// Whether the warning about the missing coordinator module has been logged.

@@ -4,7 +4,7 @@
 //! The CLI reads two things in the problems that this file reports, so extend a line only at its end:
 //!
 //! - It takes a problem's topic from the settings that the line names, so an added sentence must name no other setting.
-//! - It recognises the advice for the strict level by its first words. See [`strict`].
+//! - It recognises the advice for the strict level by its first words. See [`mark_strict_level_only`].
 
 /// Prefix of an informational line, which does not make the server unhealthy. The CLI looks for this prefix.
 pub(crate) const NOTE: &str = "Note: ";
@@ -23,13 +23,13 @@ pub(super) struct ServerFacts {
     pub(super) append_only: AppendOnly,
     /// Whether `lock.max-ttl` is set. If so, a server that may have lost locks in a restart or failover stops granting
     /// until those locks have expired.
-    pub(super) has_quiet_time: bool,
+    pub(super) is_quiet_time_enabled: bool,
     pub(super) is_quorum_node: bool,
     pub(super) is_replica: bool,
     pub(super) is_writable_replica: bool,
     pub(super) replica_count: u64,
     /// Whether `min-replicas-to-write` is in effect. Both it and `min-replicas-max-lag` must be above 0.
-    pub(super) needs_replicas: bool,
+    pub(super) writes_need_replicas: bool,
     /// The settings read with `CONFIG GET`. `None` if `CONFIG` is disabled or renamed.
     pub(super) settings: Option<ServerSettings>,
     /// Whether a lock is held with `WATCHDOG` now, or the watchdog has renewed a lease before.
@@ -45,8 +45,8 @@ pub(super) struct ServerFacts {
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a setting by itself")]
 pub(super) struct ServerSettings {
-    pub(super) syncs_always: bool,
-    pub(super) syncs_during_rewrite: bool,
+    pub(super) fsyncs_always: bool,
+    pub(super) fsyncs_during_rewrite: bool,
     /// Whether `preload-file` is set, so that the server loads a backup at startup instead of its own files.
     pub(super) preloads_file: bool,
     pub(super) migrates_replicas: bool,
@@ -84,7 +84,7 @@ const ONE_REPLICA: &str = "If the primary has only one replica, these settings s
 ///
 /// `redis-lock doctor --best-effort` drops these lines by their first words, so those words must not change. Released
 /// CLIs would count a line with a new opening as a problem, and fail.
-fn strict(advice: &str) -> String {
+fn mark_strict_level_only(advice: &str) -> String {
     format!(
         "{advice} This advice applies only to the strict level and to a quorum: see \"Choose a level\" in the \
          manual's failures.md."
@@ -100,7 +100,7 @@ impl ServerFacts {
     /// `CONFIG REWRITE`, which can keep the server from starting, or an immediate restart, which can lose data.
     ///
     /// The CLI looks for "CONFIG SET" or "Put" before the first setting, to replace the advice with its own.
-    fn remedy(&self, settings: &[&str]) -> String {
+    fn how_to_apply_settings(&self, settings: &[&str]) -> String {
         if self.settings.is_some() {
             format!("Send CONFIG SET {}.", settings.join(" "))
         } else {
@@ -112,7 +112,7 @@ impl ServerFacts {
     }
 
     fn quiet_time_remedy(&self) -> String {
-        let remedy = self.remedy(&["lock.max-ttl 60000"]);
+        let remedy = self.how_to_apply_settings(&["lock.max-ttl 60000"]);
         format!(
             "{remedy} Longer leases are then refused, so raise the value if your clients need them."
         )
@@ -134,7 +134,7 @@ fn eviction_advice(facts: &ServerFacts) -> Option<String> {
         format!(
             "Locks can be evicted to free memory, and {TWO_HOLDERS}. {} A full server then refuses writes \
              instead of dropping keys, so move any cache to another server first.",
-            facts.remedy(&["maxmemory-policy noeviction"])
+            facts.how_to_apply_settings(&["maxmemory-policy noeviction"])
         )
     })
 }
@@ -150,36 +150,36 @@ fn persistence_advice(facts: &ServerFacts) -> Option<String> {
     // Skip the advice on the AOF in two cases. With `lock.max-ttl`, a restarted server pauses grants until any lost
     // locks have expired, so it needs no AOF. A replicated server is advised by `replication_advice` to set
     // `lock.max-ttl` instead, because an AOF cannot make a failover safe.
-    if facts.has_quiet_time || facts.is_replicated() {
+    if facts.is_quiet_time_enabled || facts.is_replicated() {
         return None;
     }
     let Some(settings) = facts.settings else {
         // `CONFIG` is unavailable, so advise `lock.max-ttl` instead of an AOF. Enabling the AOF without data loss needs
         // `CONFIG SET`, and checking its settings needs `CONFIG GET`.
-        return Some(strict(&format!(
+        return Some(mark_strict_level_only(&format!(
             "A crash may lose recent locks, and {TWO_HOLDERS}. {}",
             facts.quiet_time_remedy()
         )));
     };
     if settings.preloads_file {
-        return Some(strict(&format!(
+        return Some(mark_strict_level_only(&format!(
             "A start with preload-file loses the locks that are newer than that file, and {TWO_HOLDERS}. {}",
             facts.quiet_time_remedy()
         )));
     }
     // Leave it to the operator whether to change how the data is stored. `lock.max-ttl` alone keeps one holder.
     if facts.append_only == AppendOnly::Off {
-        return Some(strict(&format!(
+        return Some(mark_strict_level_only(&format!(
             "A crash loses recent locks, and {TWO_HOLDERS}. {} It costs a pause after each start. To avoid that \
              pause, and on a node of a quorum, sync every write instead: see the manual's append-only.md.",
             facts.quiet_time_remedy()
         )));
     }
     let wanted = [
-        ("appendfsync always", !settings.syncs_always),
+        ("appendfsync always", !settings.fsyncs_always),
         (
             "no-appendfsync-on-rewrite no",
-            !settings.syncs_during_rewrite,
+            !settings.fsyncs_during_rewrite,
         ),
     ];
     let missing: Vec<&str> = wanted
@@ -187,10 +187,10 @@ fn persistence_advice(facts: &ServerFacts) -> Option<String> {
         .filter_map(|(setting, is_missing)| is_missing.then_some(setting))
         .collect();
     (!missing.is_empty()).then(|| {
-        strict(&format!(
+        mark_strict_level_only(&format!(
             "A crash loses recent locks, and {TWO_HOLDERS}. {} Or set lock.max-ttl, which costs a pause \
              after each start instead of a disk sync for each write.",
-            facts.remedy(&missing)
+            facts.how_to_apply_settings(&missing)
         ))
     })
 }
@@ -202,28 +202,28 @@ fn replication_advice(facts: &ServerFacts) -> Vec<String> {
     if !facts.is_replicated() {
         return lines;
     }
-    if !facts.has_quiet_time {
-        lines.push(strict(&format!(
+    if !facts.is_quiet_time_enabled {
+        lines.push(mark_strict_level_only(&format!(
             "A promoted replica may lack recent locks, and grant them a second time. {} The primary and all \
              replicas need the same value.",
             facts.quiet_time_remedy()
         )));
     }
-    if facts.is_writable_replica && !facts.has_quiet_time {
+    if facts.is_writable_replica && !facts.is_quiet_time_enabled {
         lines.push(format!(
             "This replica accepts writes, and so grants locks that its primary grants too. {}",
-            facts.remedy(&["replica-read-only yes"])
+            facts.how_to_apply_settings(&["replica-read-only yes"])
         ));
     }
     // Advise requiring half of the replicas, rounded up, because together with the primary they are a majority of the
     // servers. If this server is a replica, it does not know how many replicas its primary has, so advise at least 1.
     let half = facts.replica_count.div_ceil(2).max(1);
     let enough = format!("min-replicas-to-write {half}");
-    if !facts.needs_replicas {
-        let line = strict(&format!(
+    if !facts.writes_need_replicas {
+        let line = mark_strict_level_only(&format!(
             "In a network partition, the old and the new primary can grant the same lock. {} It then refuses \
              all writes while fewer than half of its replicas are in sync. All replicas need the same values.",
-            facts.remedy(&[&enough, "min-replicas-max-lag 2"])
+            facts.how_to_apply_settings(&[&enough, "min-replicas-max-lag 2"])
         ));
         // A quorum has no best-effort level.
         lines.push(if facts.replica_count <= 1 && !facts.is_quorum_node {
@@ -234,21 +234,21 @@ fn replication_advice(facts: &ServerFacts) -> Vec<String> {
     } else if let Some(ServerSettings { min_replicas, .. }) = facts.settings
         && min_replicas < half
     {
-        lines.push(strict(&format!(
+        lines.push(mark_strict_level_only(&format!(
             "If a partition leaves this primary with {min_replicas} of its {} replicas, it and the new primary \
              can grant the same lock. {} All replicas need the same value.",
             facts.replica_count,
-            facts.remedy(&[&enough])
+            facts.how_to_apply_settings(&[&enough])
         )));
     }
     if facts
         .settings
         .is_some_and(|settings| settings.migrates_replicas)
     {
-        lines.push(strict(&format!(
+        lines.push(mark_strict_level_only(&format!(
             "The cluster can send a spare replica to a promoted server while the old primary keeps one of its own, \
              and then both grant locks. {} All nodes need the same value.",
-            facts.remedy(&["cluster-allow-replica-migration no"])
+            facts.how_to_apply_settings(&["cluster-allow-replica-migration no"])
         )));
     }
     lines
@@ -264,10 +264,10 @@ fn connections_advice(facts: &ServerFacts) -> Vec<String> {
             "The server closes connections that are idle for {} seconds, and then stops renewing their \
              WATCHDOG locks. {}",
             settings.idle_timeout_s,
-            facts.remedy(&["timeout 0"])
+            facts.how_to_apply_settings(&["timeout 0"])
         ));
     }
-    let keep_alive = facts.remedy(&["tcp-keepalive 20"]);
+    let keep_alive = facts.how_to_apply_settings(&["tcp-keepalive 20"]);
     if settings.keepalive_s == 0 {
         lines.push(format!(
             "The server does not detect dead clients, so they stay in the queues of locks. {keep_alive}"
@@ -307,7 +307,7 @@ fn notes(facts: &ServerFacts) -> Vec<String> {
             "{NOTE}With cluster-replica-validity-factor 0, the cluster can promote a restarted replica that has not \
              synced, which loses the writes since its stop. The default of 10 prevents that, but leaves a shard without \
              a primary until a server with its writes returns. {}",
-            facts.remedy(&["cluster-replica-validity-factor 10"])
+            facts.how_to_apply_settings(&["cluster-replica-validity-factor 10"])
         ));
     }
     if facts.evicted_locks > 0 {
@@ -339,12 +339,12 @@ mod tests {
     /// A primary with nothing wrong.
     fn healthy() -> ServerFacts {
         ServerFacts {
-            has_quiet_time: true,
+            is_quiet_time_enabled: true,
             replica_count: 2,
-            needs_replicas: true,
+            writes_need_replicas: true,
             settings: Some(ServerSettings {
-                syncs_always: false,
-                syncs_during_rewrite: true,
+                fsyncs_always: false,
+                fsyncs_during_rewrite: true,
                 preloads_file: false,
                 migrates_replicas: false,
                 promotes_stale_replicas: false,
@@ -380,32 +380,41 @@ mod tests {
         let cases: [(Fault, &str); 15] = [
             (|facts| facts.may_evict = true, "noeviction. A full server"),
             (
-                |facts| (facts.replica_count, facts.has_quiet_time) = (0, false),
+                |facts| (facts.replica_count, facts.is_quiet_time_enabled) = (0, false),
                 "Send CONFIG SET lock.max-ttl 60000.",
             ),
             (
                 |facts| {
-                    (facts.replica_count, facts.has_quiet_time) = (0, false);
+                    (facts.replica_count, facts.is_quiet_time_enabled) = (0, false);
                     facts.append_only = AppendOnly::On;
-                    settings(facts).syncs_always = true;
-                    settings(facts).syncs_during_rewrite = false;
+                    settings(facts).fsyncs_always = true;
+                    settings(facts).fsyncs_during_rewrite = false;
                 },
                 "CONFIG SET no-appendfsync-on-rewrite no.",
             ),
             (|facts| facts.append_only = AppendOnly::FirstRewrite, "Wait"),
-            (|facts| facts.has_quiet_time = false, "lock.max-ttl"),
+            (|facts| facts.is_quiet_time_enabled = false, "lock.max-ttl"),
             (
                 |facts| {
-                    (facts.is_replica, facts.replica_count, facts.has_quiet_time) =
-                        (true, 0, false);
+                    (
+                        facts.is_replica,
+                        facts.replica_count,
+                        facts.is_quiet_time_enabled,
+                    ) = (true, 0, false);
                 },
                 "lock.max-ttl",
             ),
-            (|facts| facts.needs_replicas = false, "to-write 1 min-"),
+            (
+                |facts| facts.writes_need_replicas = false,
+                "to-write 1 min-",
+            ),
             (
                 |facts| {
-                    (facts.is_replica, facts.replica_count, facts.needs_replicas) =
-                        (true, 0, false);
+                    (
+                        facts.is_replica,
+                        facts.replica_count,
+                        facts.writes_need_replicas,
+                    ) = (true, 0, false);
                 },
                 "to-write 1 min-",
             ),
@@ -416,7 +425,7 @@ mod tests {
             ),
             (
                 |facts| {
-                    (facts.replica_count, facts.has_quiet_time) = (0, false);
+                    (facts.replica_count, facts.is_quiet_time_enabled) = (0, false);
                     settings(facts).preloads_file = true;
                 },
                 "preload-file",

@@ -24,7 +24,7 @@ struct LoadedModule {
 }
 
 /// Returns a note for each of our modules that is loaded, and that the startup configuration would not load.
-pub(super) fn dropped_modules(ctx: Context<'_>, startup: &StartupConfig) -> Vec<String> {
+pub(super) fn unconfigured_module_notes(ctx: Context<'_>, startup: &StartupConfig) -> Vec<String> {
     if !startup.unreadable_sources.is_empty() || startup.has_relative_include {
         return Vec::new();
     }
@@ -34,13 +34,15 @@ pub(super) fn dropped_modules(ctx: Context<'_>, startup: &StartupConfig) -> Vec<
         lines
             .filter(|line| line.name == "loadmodule")
             .filter_map(|line| line.values.first())
-            .all(|path| module_at(Path::new(path), &loaded).is_some_and(|name| name != module.name))
+            .all(|path| {
+                module_name_at(Path::new(path), &loaded).is_some_and(|name| name != module.name)
+            })
     };
     loaded
         .iter()
         .filter(|module| OWN_MODULES.contains(&module.name.as_str()))
         .filter(is_dropped)
-        .map(|module| note(module, startup))
+        .map(|module| unconfigured_module_note(module, startup))
         .collect()
 }
 
@@ -61,7 +63,7 @@ fn loaded_modules(ctx: Context<'_>) -> Vec<LoadedModule> {
 
 /// The name of the module in the file at `path`. `None` if the file is unknown: it could then be a renamed copy of one
 /// of our modules, or another release of it.
-fn module_at<'m>(path: &Path, loaded: &'m [LoadedModule]) -> Option<&'m str> {
+fn module_name_at<'m>(path: &Path, loaded: &'m [LoadedModule]) -> Option<&'m str> {
     let resolve = |path: &Path| fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let file = resolve(path);
     if let Some(module) = loaded.iter().find(|module| resolve(&module.path) == file) {
@@ -73,7 +75,7 @@ fn module_at<'m>(path: &Path, loaded: &'m [LoadedModule]) -> Option<&'m str> {
 
 /// The note must not contain "the loadmodule line of". Released versions of `redis-lock setup` look for those words to
 /// find a module that is loaded on the command line, and then add no line for it.
-fn note(module: &LoadedModule, startup: &StartupConfig) -> String {
+fn unconfigured_module_note(module: &LoadedModule, startup: &StartupConfig) -> String {
     let path = quoted(&path_for_startup(&module.path));
     let words = [&[path], module.arguments.as_slice()].concat().join(" ");
     let remedy = match &startup.main_file {

@@ -38,27 +38,27 @@ const COMPARED: [&str; 9] = [
     "quorum.nodes",
 ];
 
-/// Settings that `examine` reads in addition to `COMPARED`, to warn if a restart would undo them. They may differ
+/// Settings that `build_report` reads in addition to `COMPARED`, to warn if a restart would undo them. They may differ
 /// between servers, so `LOCK.DOCTOR SETTINGS` omits them.
 const UNCOMPARED: [&str; 3] = ["replica-read-only", "timeout", "tcp-keepalive"];
 
 /// Builds the lines of `LOCK.DOCTOR`: first the problems, or [`HEALTHY`] if there are none, and then the informational
 /// notes.
-pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
+pub(crate) fn build_report(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
     let facts = gather_facts(ctx, locks);
     let mut lines: Vec<String> = outage::describe(ctx, locks).into_iter().collect();
     lines.extend(replicated::missing_commands_warning(ctx));
-    lines.extend(neighbours::unprotected_guards(ctx));
-    lines.extend(neighbours::freezing_guards(ctx));
+    lines.extend(neighbours::unprotected_guards_warning(ctx));
+    lines.extend(neighbours::guard_freeze_warning(ctx));
     lines.extend(advice::advice(&facts));
     lines.extend(locks.quiet_advice());
     lines.extend(locks.hold_back.advice().map(|line| format!("{NOTE}{line}")));
-    lines.extend(locks.deprecated.missing_coordinator(ctx));
+    lines.extend(locks.deprecated.missing_coordinator_advice(ctx));
 
     let startup = StartupConfig::read(ctx);
     let mut running = reported_settings(ctx, locks);
     running.extend(read_settings(ctx, &UNCOMPARED));
-    lines.extend(loading::dropped_modules(ctx, &startup));
+    lines.extend(loading::unconfigured_module_notes(ctx, &startup));
     lines.extend(restart::unsaved_setting_warnings(
         &startup,
         &running,
@@ -69,7 +69,7 @@ pub(crate) fn examine(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
     if facts.is_replicated() && !ctx.is_in_cluster() {
         lines.extend(restart::replicaof_outside_main_file_notes(&startup));
     }
-    lines.extend(restart::duplicated_directive_notes(&startup));
+    lines.extend(restart::rewrite_duplication_notes(&startup));
 
     let (notes, mut problems): (Vec<_>, Vec<_>) =
         lines.into_iter().partition(|line| line.starts_with(NOTE));
@@ -119,7 +119,7 @@ fn gather_facts(ctx: Context<'_>, locks: &Locks) -> ServerFacts {
         // Use the settings instead of `Context::may_evict`. By default a replica does not evict, so that flag does not
         // show whether it would evict after a promotion.
         may_evict: is_set(c"memory", c"maxmemory") && policy.as_deref() != Some("noeviction"),
-        evicted_locks: locks.engine.stats.evicted,
+        evicted_locks: locks.engine.stats.evicted_locks,
         append_only: if !ctx.has_aof() {
             AppendOnly::Off
         } else if is_rewriting && !is_set(c"persistence", c"aof_base_size") {
@@ -127,17 +127,17 @@ fn gather_facts(ctx: Context<'_>, locks: &Locks) -> ServerFacts {
         } else {
             AppendOnly::On
         },
-        has_quiet_time: locks.engine.max_ttl.millis() > 0,
+        is_quiet_time_enabled: locks.engine.max_ttl.millis() > 0,
         is_quorum_node: locks.is_quorum_node(),
         is_replica: ctx.is_replica(),
         is_writable_replica: ctx.is_writable_replica(),
         replica_count: number(c"replication", c"connected_slaves").unwrap_or(0),
-        needs_replicas: number(c"replication", c"min_slaves_good_slaves").is_some(),
+        writes_need_replicas: number(c"replication", c"min_slaves_good_slaves").is_some(),
         settings: server_settings(ctx),
         uses_watchdog: !locks.engine.watches.is_empty() || locks.engine.stats.watchdog_renewals > 0,
         blocked_clients: locks.engine.waits.blocked_len() as u64,
-        max_blocked_clients: locks.engine.limits.blocked,
-        has_event_db_bug: locks.subscriptions.has_event_db_bug,
+        max_blocked_clients: locks.engine.wait_limits.blocked,
+        has_event_db_bug: locks.subscriptions.has_db_switch_bug,
         clock_step_ms: locks
             .loaded_at
             .map_or(0, |loaded_at| SystemClocks::read().step_ms_since(loaded_at)),
@@ -147,8 +147,8 @@ fn gather_facts(ctx: Context<'_>, locks: &Locks) -> ServerFacts {
 fn server_settings(ctx: Context<'_>) -> Option<ServerSettings> {
     let number = |name| ctx.try_setting(name)?.parse().ok();
     Some(ServerSettings {
-        syncs_always: ctx.try_setting("appendfsync")? == "always",
-        syncs_during_rewrite: ctx.try_setting("no-appendfsync-on-rewrite")? == "no",
+        fsyncs_always: ctx.try_setting("appendfsync")? == "always",
+        fsyncs_during_rewrite: ctx.try_setting("no-appendfsync-on-rewrite")? == "no",
         preloads_file: !ctx.setting("preload-file").is_empty(),
         migrates_replicas: ctx.is_in_cluster()
             && ctx.try_setting("cluster-allow-replica-migration")? == "yes",

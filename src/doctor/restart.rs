@@ -57,7 +57,10 @@ pub(super) fn unsaved_setting_warnings(
         .into_iter()
         .filter_map(|(name, default)| {
             let (_, value) = running.iter().find(|(found, _)| *found == name)?;
-            let saved = [startup.value(name), load_argument(startup, name)];
+            let saved = [
+                startup.value(name),
+                setting_from_loadmodule_args(startup, name),
+            ];
             let is_saved = match saved {
                 [None, None] => value == default,
                 _ => saved
@@ -78,7 +81,7 @@ pub(super) fn unsaved_setting_warnings(
 }
 
 /// Looks for the value of a `lock.*` setting among the arguments of the `loadmodule` lines.
-fn load_argument<'s>(startup: &'s StartupConfig, name: &str) -> Option<&'s str> {
+fn setting_from_loadmodule_args<'s>(startup: &'s StartupConfig, name: &str) -> Option<&'s str> {
     let name = name.strip_prefix("lock.")?;
     let modules = startup.directives.iter();
     modules
@@ -108,7 +111,7 @@ pub(super) fn replicaof_outside_main_file_notes(startup: &StartupConfig) -> Vec<
 
 /// Returns a note for each `loadmodule` or `user` directive outside the main configuration file, if there is a main
 /// file. `CONFIG REWRITE` copies these directives into the main file, and the duplicate keeps the server from starting.
-pub(super) fn duplicated_directive_notes(startup: &StartupConfig) -> Vec<String> {
+pub(super) fn rewrite_duplication_notes(startup: &StartupConfig) -> Vec<String> {
     let mut lines = Vec::new();
     for (line, place) in directives_outside_main_file(startup) {
         let Some(what) = describe_if_unrepeatable(line).filter(|_| startup.main_file.is_some())
@@ -140,7 +143,7 @@ pub(super) fn starts_after_rewrite(
     startup: &StartupConfig,
     append_only: AppendOnly,
 ) -> Option<bool> {
-    if append_only == AppendOnly::FirstRewrite || !duplicated_directive_notes(startup).is_empty() {
+    if append_only == AppendOnly::FirstRewrite || !rewrite_duplication_notes(startup).is_empty() {
         return Some(false);
     }
     (startup.main_file.is_some() && startup.unreadable_sources.is_empty()).then_some(true)

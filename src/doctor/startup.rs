@@ -91,7 +91,7 @@ impl StartupConfig {
     }
 
     /// Like [`Self::value`], but reads only the file that `CONFIG REWRITE` changes.
-    pub(crate) fn rewritten_value(&self, name: &str) -> Option<&str> {
+    pub(crate) fn main_file_value(&self, name: &str) -> Option<&str> {
         let is_it = |line: &&Directive| line.name == name && line.origin == Origin::MainFile;
         let last = self.directives.iter().rfind(is_it)?;
         last.values.first().map(String::as_str)
@@ -120,7 +120,10 @@ impl StartupConfig {
 
     fn add_file(&mut self, path: &Path, origin: Origin) {
         self.files_read += 1;
-        let Some(text) = (self.files_read <= MAX_FILES).then(|| text(path)).flatten() else {
+        let Some(text) = (self.files_read <= MAX_FILES)
+            .then(|| read_regular_file(path))
+            .flatten()
+        else {
             self.unreadable_sources.push(path.display().to_string());
             return;
         };
@@ -132,7 +135,7 @@ impl StartupConfig {
     }
 }
 
-fn text(path: &Path) -> Option<String> {
+fn read_regular_file(path: &Path) -> Option<String> {
     // Read only regular files, since opening a pipe would block.
     if !path.is_file() {
         return None;

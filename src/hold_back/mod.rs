@@ -33,7 +33,7 @@ const STOP_WITHIN_MS: u64 = 60_000;
 pub(crate) struct HoldBack {
     note_file: NoteFile,
     /// Until when a stop leaves this server stale.
-    leaving_until: Option<MonotonicMillis>,
+    stale_if_stopped_before: Option<MonotonicMillis>,
     /// When the hold ends at the latest. `None` if the server is not held back.
     held_back_until: Option<MonotonicMillis>,
     /// The operator's `replica-priority`.
@@ -41,7 +41,7 @@ pub(crate) struct HoldBack {
     zero_priority_in_config: ZeroPriorityInConfig,
     /// Whether a client has sent a `CONFIG REWRITE` that has not saved the 0 yet. In a transaction, it runs only at a
     /// later `EXEC`.
-    has_seen_rewrite: bool,
+    has_pending_config_rewrite: bool,
     command_filter: Filter,
 }
 
@@ -58,7 +58,7 @@ enum ZeroPriorityInConfig {
 impl HoldBack {
     /// Acts on the note of the previous run, if there is one. Called when the module is loaded.
     pub(crate) fn resume_from_note<M: Module>(&mut self, ctx: Context<'_>) {
-        self.note_file = NoteFile::of(ctx);
+        self.note_file = NoteFile::of_this_server(ctx);
         let outcome = match self.note_file.read() {
             Ok(None) => return,
             Ok(Some(note)) => self.apply_note::<M>(ctx, note),
@@ -82,8 +82,10 @@ impl HoldBack {
         note: HoldBackNote,
     ) -> Result<(), String> {
         let configured = ctx.setting(PRIORITY).parse().ok();
-        self.configured_priority = configured.filter(|one| *one > 0).unwrap_or(note.priority);
-        if note.priority > 0 {
+        self.configured_priority = configured
+            .filter(|one| *one > 0)
+            .unwrap_or(note.priority_to_restore);
+        if note.priority_to_restore > 0 {
             self.zero_priority_in_config = ZeroPriorityInConfig::Unchecked;
         }
         if configured != Some(self.configured_priority) {
@@ -97,7 +99,7 @@ impl HoldBack {
         self.held_back_until = Some(deadline_after(LIMIT_MS));
         // Hold nothing back unless the note can be written, since it may have to keep the priority.
         self.try_store_note()
-            .map_err(|error| self.write_error(&error))?;
+            .map_err(|error| self.note_write_error_text(&error))?;
         set_priority(ctx, 0)?;
         self.command_filter.listen::<M>(ctx);
         ctx.warn(&format!("redis-lock: {}", self.hold_back_explanation()));
@@ -111,17 +113,21 @@ impl HoldBack {
                 "a cluster has its own check of stale replicas".to_owned(),
             ));
         }
-        self.leaving_until = is_on.then(|| deadline_after(STOP_WITHIN_MS));
+        self.stale_if_stopped_before = is_on.then(|| deadline_after(STOP_WITHIN_MS));
         self.try_store_note().map_err(|error| {
-            self.leaving_until = None;
-            let cause = self.write_error(&error);
+            self.stale_if_stopped_before = None;
+            let cause = self.note_write_error_text(&error);
             ctx.warn(&format!("redis-lock: {cause}"));
             Error::CannotHoldBack(cause)
         })
     }
 
     pub(crate) fn on_cron(&mut self, ctx: Context<'_>, now: MonotonicMillis) {
-        if self.leaving_until.take_if(|end| now >= *end).is_some() {
+        if self
+            .stale_if_stopped_before
+            .take_if(|end| now >= *end)
+            .is_some()
+        {
             self.store_note(ctx);
         }
         if self.held_back_until.is_some_and(|end| now >= end) {
@@ -160,7 +166,7 @@ impl HoldBack {
         self.held_back_until = None;
         self.command_filter.stop(ctx);
         // Check once more, since `CLIENT PAUSE` can delay a rewrite beyond the check that followed the filter.
-        if self.has_seen_rewrite {
+        if self.has_pending_config_rewrite {
             self.zero_priority_in_config = ZeroPriorityInConfig::Unchecked;
         }
         self.store_note(ctx);
@@ -174,9 +180,9 @@ impl HoldBack {
     pub(crate) fn on_command(&mut self, command: Incoming<'_>) {
         let is_rewrite = command.is(b"CONFIG") && command.has(1, b"REWRITE");
         if self.held_back_until.is_some()
-            && (is_rewrite || self.has_seen_rewrite && command.is(b"EXEC"))
+            && (is_rewrite || self.has_pending_config_rewrite && command.is(b"EXEC"))
         {
-            self.has_seen_rewrite = true;
+            self.has_pending_config_rewrite = true;
             self.zero_priority_in_config = ZeroPriorityInConfig::Unchecked;
             // A filter cannot log. After an error, the check of the file stores the note again, and logs.
             let _ = self.try_store_note();
@@ -184,13 +190,14 @@ impl HoldBack {
     }
 
     /// Checks the configuration file if it may have the module's 0. If it has, sets the real priority and returns true.
-    /// The caller must then send `CONFIG REWRITE` and call [`Self::end_rewrite`], before any client is served.
-    pub(crate) fn begin_rewrite(&mut self, ctx: Context<'_>) -> bool {
+    /// The caller must then send `CONFIG REWRITE` and call [`Self::end_config_correction`], before any client is
+    /// served.
+    pub(crate) fn begin_config_correction(&mut self, ctx: Context<'_>) -> bool {
         if self.zero_priority_in_config != ZeroPriorityInConfig::Unchecked {
             return false;
         }
         if self.configured_priority > 0
-            && StartupConfig::read(ctx).rewritten_value(PRIORITY) == Some("0")
+            && StartupConfig::read(ctx).main_file_value(PRIORITY) == Some("0")
         {
             self.set_priority_or_warn(ctx, self.configured_priority);
             return true;
@@ -200,12 +207,12 @@ impl HoldBack {
         false
     }
 
-    pub(crate) fn end_rewrite(&mut self, ctx: Context<'_>, outcome: Result<(), String>) {
+    pub(crate) fn end_config_correction(&mut self, ctx: Context<'_>, outcome: Result<(), String>) {
         if self.held_back_until.is_some() {
             self.set_priority_or_warn(ctx, 0);
         }
         // A later 0 in the file is the operator's edit, unless another rewrite comes first.
-        self.has_seen_rewrite = false;
+        self.has_pending_config_rewrite = false;
         let priority = self.configured_priority;
         self.zero_priority_in_config = match outcome {
             Ok(()) => {
@@ -227,7 +234,7 @@ impl HoldBack {
     }
 
     /// Whether the priority, in memory or in the configuration file, is still to be restored.
-    pub(crate) fn is_active(&self) -> bool {
+    pub(crate) fn has_priority_to_restore(&self) -> bool {
         self.held_back_until.is_some()
             || self.zero_priority_in_config == ZeroPriorityInConfig::Unchecked
     }
@@ -273,8 +280,11 @@ impl HoldBack {
 
     fn try_store_note(&mut self) -> io::Result<()> {
         self.note_file.store(HoldBackNote {
-            is_stale: self.leaving_until.or(self.held_back_until).is_some(),
-            priority: match self.zero_priority_in_config {
+            is_stale: self
+                .stale_if_stopped_before
+                .or(self.held_back_until)
+                .is_some(),
+            priority_to_restore: match self.zero_priority_in_config {
                 ZeroPriorityInConfig::No => 0,
                 ZeroPriorityInConfig::Unchecked | ZeroPriorityInConfig::Stuck => {
                     self.configured_priority
@@ -285,11 +295,14 @@ impl HoldBack {
 
     fn store_note(&mut self, ctx: Context<'_>) {
         if let Err(error) = self.try_store_note() {
-            ctx.warn(&format!("redis-lock: {}", self.write_error(&error)));
+            ctx.warn(&format!(
+                "redis-lock: {}",
+                self.note_write_error_text(&error)
+            ));
         }
     }
 
-    fn write_error(&self, error: &io::Error) -> String {
+    fn note_write_error_text(&self, error: &io::Error) -> String {
         format!("cannot update {}: {error}", self.note_file.path().display())
     }
 }

@@ -12,14 +12,17 @@ pub(super) struct HoldBackNote {
     /// Whether the server may lack writes, and has to sync before it can be promoted.
     pub(super) is_stale: bool,
     /// The operator's `replica-priority`, if the configuration file may have the module's 0 in its place. Otherwise 0.
-    pub(super) priority: u32,
+    pub(super) priority_to_restore: u32,
 }
 
 impl HoldBackNote {
     /// The text has a fixed length, so it can be overwritten in place, also on a full disk. `redis-lock remove` reads
     /// the second line.
     fn text(self) -> String {
-        let Self { is_stale, priority } = self;
+        let Self {
+            is_stale,
+            priority_to_restore: priority,
+        } = self;
         format!("stale {}\npriority {priority:010}\n", u8::from(is_stale))
     }
 
@@ -27,7 +30,7 @@ impl HoldBackNote {
         let (stale, priority) = text.strip_prefix("stale ")?.split_once("\npriority ")?;
         Some(Self {
             is_stale: stale == "1",
-            priority: priority.trim_end().parse().ok()?,
+            priority_to_restore: priority.trim_end().parse().ok()?,
         })
     }
 }
@@ -42,7 +45,7 @@ pub(super) struct NoteFile {
 impl NoteFile {
     /// The file is directly in `dir`, since the AOF's folder may be missing, or be moved away by a restore. Its name has
     /// the port, since servers can share a `dir`.
-    pub(super) fn of(ctx: Context<'_>) -> Self {
+    pub(super) fn of_this_server(ctx: Context<'_>) -> Self {
         let port = ctx.info(c"server", c"tcp_port").unwrap_or_default();
         Self {
             path: format!("./redis-lock-{port}.held-back").into(),
@@ -94,7 +97,10 @@ mod tests {
     #[test]
     fn saved_staleness_and_priority_round_trip_through_text_of_fixed_length() {
         for (is_stale, priority) in [(true, 0), (false, 100), (true, i32::MAX.cast_unsigned())] {
-            let note = HoldBackNote { is_stale, priority };
+            let note = HoldBackNote {
+                is_stale,
+                priority_to_restore: priority,
+            };
             assert_eq!(HoldBackNote::parse(&note.text()), Some(note));
             assert_eq!(note.text().len(), HoldBackNote::default().text().len());
         }

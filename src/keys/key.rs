@@ -76,14 +76,14 @@ fn read_exclusive<'k>(key: &'k KeyView<'_>, kind: Option<Kind>) -> Result<LockSt
 }
 
 /// Summarizes a lock's holders and lists up to `count` of them, or fails with `WRONGTYPE`.
-pub(crate) fn holders(
+pub(crate) fn summarize_holders(
     key: &mut OpenKey<'_>,
     now: UnixMillis,
     count: usize,
 ) -> Result<HoldersSummary, Refusal> {
     let kind = key.kind();
     if kind == Some(Kind::SortedSet) {
-        return share_set::holders(key, now, count);
+        return share_set::summarize_holders(key, now, count);
     }
     let LockState::Exclusive(hold) = read_exclusive(key, kind)? else {
         return Ok(HoldersSummary::default());
@@ -111,13 +111,13 @@ pub(crate) fn holders(
     })
 }
 
-/// Like [`holders`], but lists only holders with this token.
-pub(crate) fn holders_with_token(
+/// Like [`summarize_holders`], but lists only holders with this token.
+pub(crate) fn summarize_holders_with_token(
     key: &mut OpenKey<'_>,
     now: UnixMillis,
     token: Token,
 ) -> Result<HoldersSummary, Refusal> {
-    let mut holders = holders(key, now, 1)?;
+    let mut holders = summarize_holders(key, now, 1)?;
     if holders.is_shared {
         holders.listed = share_set::holders_with_token(key, token, now);
     } else {

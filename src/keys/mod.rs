@@ -6,9 +6,11 @@ mod share_set;
 mod slot;
 mod writes;
 
-pub(crate) use key::{HoldersSummary, has_module_format, holders, holders_with_token};
+pub(crate) use key::{
+    HoldersSummary, has_module_format, summarize_holders, summarize_holders_with_token,
+};
 pub(crate) use slot::{check_slot_is_served, unused_key_in_slot};
-pub(crate) use writes::{is_out_of_memory, write_error};
+pub(crate) use writes::{all_writes_refusal_text, is_out_of_memory};
 
 use arguments::Printable;
 use lock::fence::Token;
@@ -21,10 +23,10 @@ use lock::rules::{GrantWrite, LockState, RecordWrite, Requester};
 use lock::time::UnixMillis;
 use lock::watchdog::ClientId;
 use module_api::{Context, Key, Kind, Name, OwnedStr, Str};
-use redirection::redirection;
+use redirection::redirection_error;
 use std::ffi::CStr;
 use std::ptr;
-use writes::{Writable, probe_write};
+use writes::{WriteProbeOutcome, probe_write};
 
 /// The keyspace notification name for a lock event.
 fn event_name(event: LockEvent) -> &'static CStr {
@@ -57,7 +59,7 @@ pub(crate) struct ServerKeyspace<'c> {
     /// server that refuses writes does so for all keys.
     accepts_writes: Option<bool>,
     /// How many more calls of `state` may remove expired holders from a shared lock. See `MAX_CLEANUPS`.
-    cleanups_left: u32,
+    expired_share_cleanups_left: u32,
 }
 
 /// How many calls of `state` per command or callback may also remove expired holders from a shared lock. This bounds
@@ -75,7 +77,7 @@ impl<'c> ServerKeyspace<'c> {
             selected_db: db,
             client_db: db,
             accepts_writes: None,
-            cleanups_left: MAX_CLEANUPS,
+            expired_share_cleanups_left: MAX_CLEANUPS,
         }
     }
 
@@ -83,7 +85,7 @@ impl<'c> ServerKeyspace<'c> {
     pub(crate) fn read_only(ctx: Context<'c>) -> Self {
         let mut keys = Self::new(ctx);
         keys.accepts_writes = Some(false);
-        keys.cleanups_left = 0;
+        keys.expired_share_cleanups_left = 0;
         keys
     }
 
@@ -144,7 +146,7 @@ impl<'c> ServerKeyspace<'c> {
     }
 
     /// Makes a trial write to the lock's key, to learn whether the server accepts writes and serves that key.
-    fn probe_write(&mut self, lock: Lock<'_>) -> Writable {
+    fn probe_write(&mut self, lock: Lock<'_>) -> WriteProbeOutcome {
         self.open_key = None;
         self.select_db(lock.db);
         probe_write(self.ctx, lock.key)
@@ -165,8 +167,8 @@ impl Keyspace for ServerKeyspace<'_> {
         requester: Requester<'_>,
         now: UnixMillis,
     ) -> Result<LockState<'_>, Refusal> {
-        let drops = self.cleanups_left > 0;
-        self.cleanups_left = self.cleanups_left.saturating_sub(1);
+        let drops = self.expired_share_cleanups_left > 0;
+        self.expired_share_cleanups_left = self.expired_share_cleanups_left.saturating_sub(1);
         key::state(self.open(lock), requester, now, drops)
     }
 
@@ -179,14 +181,14 @@ impl Keyspace for ServerKeyspace<'_> {
     }
 
     fn sharers(&mut self, lock: Lock<'_>, limit: usize, now: UnixMillis) -> Option<Vec<OwnerBuf>> {
-        share_set::sharers(self.open(lock), limit, now)
+        share_set::owners_if_at_most(self.open(lock), limit, now)
     }
 
     fn next_expiry(&mut self, lock: Lock<'_>, now: UnixMillis) -> Option<Deadline> {
         key::next_expiry(self.open(lock), now)
     }
 
-    fn grant(
+    fn store_grant(
         &mut self,
         lock: Lock<'_>,
         owner: Owner<'_>,
@@ -207,7 +209,7 @@ impl Keyspace for ServerKeyspace<'_> {
         self.open(lock).set_field(owner.bytes(), count);
     }
 
-    fn renew(&mut self, lock: Lock<'_>, owner: Owner<'_>, deadline: Deadline) {
+    fn set_lease_deadline(&mut self, lock: Lock<'_>, owner: Owner<'_>, deadline: Deadline) {
         key::renew(self.open(lock), owner, deadline);
     }
 
@@ -254,11 +256,11 @@ impl Keyspace for ServerKeyspace<'_> {
     fn accepts_writes(&mut self, lock: Lock<'_>) -> bool {
         if self.accepts_writes.is_none() {
             self.accepts_writes = match self.probe_write(lock) {
-                Writable::Yes => Some(true),
-                Writable::NotNow => Some(false),
+                WriteProbeOutcome::Yes => Some(true),
+                WriteProbeOutcome::NotNow => Some(false),
                 // The key has moved to another cluster node, or the probe command is disabled. Neither shows whether
                 // the server accepts writes, so cache no result.
-                Writable::NotHere => None,
+                WriteProbeOutcome::NotHere => None,
             };
         }
         self.accepts_writes != Some(false)
@@ -276,8 +278,8 @@ impl Keyspace for ServerKeyspace<'_> {
     }
 
     fn redirection(&mut self, lock: Lock<'_>) -> Option<Refusal> {
-        (self.ctx.is_in_cluster() && self.probe_write(lock) == Writable::NotHere)
-            .then(|| redirection(self.ctx, lock.key))
+        (self.ctx.is_in_cluster() && self.probe_write(lock) == WriteProbeOutcome::NotHere)
+            .then(|| redirection_error(self.ctx, lock.key))
     }
 
     fn is_user_enabled(&mut self, user: &[u8]) -> bool {

@@ -6,7 +6,7 @@ use module_api::{Context, call};
 use std::str::from_utf8;
 
 /// Builds the error, normally `MOVED` or `ASK`, that waiters get when this node no longer serves their key.
-pub(super) fn redirection(ctx: Context<'_>, key: &[u8]) -> Refusal {
+pub(super) fn redirection_error(ctx: Context<'_>, key: &[u8]) -> Refusal {
     let slot = slot_of(key);
     let nodes = call(ctx, c"CLUSTER", c"", &[b"NODES"]);
     let nodes = from_utf8(nodes.text()).unwrap_or_default();

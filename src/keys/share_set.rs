@@ -35,7 +35,7 @@ fn expired_range(now: UnixMillis) -> Scores {
 }
 
 /// The score range of the holders of several permits whose deadline is at least `from`, and before `until`.
-fn summary_range(from: Deadline, until: Deadline) -> Scores {
+fn multi_permit_holders_range(from: Deadline, until: Deadline) -> Scores {
     Scores {
         min: ShareSummary::score_boundary(from),
         max: ShareSummary::score_boundary(until),
@@ -176,11 +176,11 @@ fn cap_at_key_expiry(set: &KeyView<'_>, of_share: Deadline) -> Deadline {
 
 /// When the next share expires, or `None` if all have expired.
 pub(super) fn next_expiry(set: &KeyView<'_>, now: UnixMillis) -> Option<Deadline> {
-    deadline_of(set, first_score(set, unexpired_range(now), Side::Lowest)?)
+    capped_deadline_of_score(set, first_score(set, unexpired_range(now), Side::Lowest)?)
 }
 
 /// Converts a score to a deadline, capped at the key's expiry.
-fn deadline_of(set: &KeyView<'_>, score: f64) -> Option<Deadline> {
+fn capped_deadline_of_score(set: &KeyView<'_>, score: f64) -> Option<Deadline> {
     share::deadline_of_score(score).map(|deadline| cap_at_key_expiry(set, deadline))
 }
 
@@ -198,15 +198,15 @@ pub(super) fn is_held_by(
 /// The current holders whose share has this token.
 pub(super) fn holders_with_token(set: &KeyView<'_>, token: Token, now: UnixMillis) -> Vec<Holder> {
     let holder = |member: &Member| {
-        let owner = share::owner_of_token(member)?;
-        describe(set, owner, Some(token), now)
+        let owner = share::owner_of_token_member(member)?;
+        describe_holder(set, owner, Some(token), now)
     };
     let members = members(set, token_range(token));
     members.iter().filter_map(holder).collect()
 }
 
 /// Describes `owner`'s share, or returns `None` if it is missing or expired.
-fn describe(
+fn describe_holder(
     set: &KeyView<'_>,
     owner: Owner<'_>,
     token: Option<Token>,
@@ -241,7 +241,7 @@ fn count_permits(set: &mut OpenKey<'_>, now: UnixMillis) -> usize {
 }
 
 /// Summarizes a shared lock's current holders, and lists up to `count` of them, earliest expiry first.
-pub(super) fn holders(
+pub(super) fn summarize_holders(
     set: &mut OpenKey<'_>,
     now: UnixMillis,
     count: usize,
@@ -249,16 +249,16 @@ pub(super) fn holders(
     check_is_share_set(set)?;
     let in_use = count_permits(set, now);
     let set: &KeyView<'_> = set;
-    let some: Vec<Holder> = first_holders(set, now, count)
+    let some: Vec<Holder> = earliest_expiring_holders(set, now, count)
         .iter()
         .filter_map(|(_, member)| {
-            let owner = share::owner_of_holder(member)?;
-            describe(set, owner, token_of(set, owner), now)
+            let owner = share::owner_of_holder_member(member)?;
+            describe_holder(set, owner, token_of(set, owner), now)
         })
         .collect();
     let mut extra_permits = 0;
     if some.len() < in_use {
-        let lasting = summary_range(Deadline(now.0), MAX_DEADLINE);
+        let lasting = multi_permit_holders_range(Deadline(now.0), MAX_DEADLINE);
         set.walk(lasting, Side::Lowest, |_, score| {
             let permits = ShareSummary::of_score(score).map_or(1, |summary| summary.permits.get());
             extra_permits += usize::from(permits - 1);
@@ -283,24 +283,32 @@ pub(super) fn holders(
 }
 
 /// The current holders, or `None` if there are more than `limit`.
-pub(super) fn sharers(set: &KeyView<'_>, limit: usize, now: UnixMillis) -> Option<Vec<OwnerBuf>> {
-    let members = first_holders(set, now, limit + 1);
+pub(super) fn owners_if_at_most(
+    set: &KeyView<'_>,
+    limit: usize,
+    now: UnixMillis,
+) -> Option<Vec<OwnerBuf>> {
+    let members = earliest_expiring_holders(set, now, limit + 1);
     let owners = members
         .iter()
-        .filter_map(|(_, member)| share::owner_of_holder(member));
+        .filter_map(|(_, member)| share::owner_of_holder_member(member));
     (members.len() <= limit).then(|| owners.map(OwnerBuf::from).collect())
 }
 
 /// The deadlines and `o:` members of up to `count` current holders, earliest first. The cost depends on `count`, and
 /// not on how many permits they have.
-fn first_holders(set: &KeyView<'_>, now: UnixMillis, count: usize) -> Vec<(f64, Member)> {
+fn earliest_expiring_holders(
+    set: &KeyView<'_>,
+    now: UnixMillis,
+    count: usize,
+) -> Vec<(f64, Member)> {
     let mut found = Vec::new();
     let mut range = unexpired_range(now);
     let mut skips = 0;
     while skips <= count {
         let mut permits_at = None;
         set.walk(range, Side::Lowest, |member, score| {
-            if share::is_permit(member) {
+            if share::is_permit_member(member) {
                 permits_at = Some(score);
                 return false;
             }
@@ -314,7 +322,7 @@ fn first_holders(set: &KeyView<'_>, now: UnixMillis, count: usize) -> Vec<(f64, 
     }
     if skips > 0 {
         let most = found.len() + count;
-        let lasting = summary_range(Deadline(now.0), MAX_DEADLINE);
+        let lasting = multi_permit_holders_range(Deadline(now.0), MAX_DEADLINE);
         set.walk(lasting, Side::Lowest, |member, score| {
             if let Some(summary) = ShareSummary::of_score(score) {
                 found.push((
@@ -407,7 +415,7 @@ pub(super) fn remove_share(set: &mut Key<'_>, owner: Owner<'_>) {
 fn drop_expired(set: &mut Key<'_>, now: UnixMillis) -> Option<Deadline> {
     let earliest = first_score(set, deadline_range(), Side::Lowest)?;
     if earliest >= share::integer_to_score(now.0) {
-        return deadline_of(set, earliest);
+        return capped_deadline_of_score(set, earliest);
     }
     drop_batch(set, now, DROPPED_AT_ONCE);
     next_expiry(set, now)
@@ -418,7 +426,7 @@ fn drop_batch(set: &mut Key<'_>, now: UnixMillis, count: usize) {
     let mut gone = Vec::new();
     for range in [
         expired_range(now),
-        summary_range(Deadline(0), Deadline(now.0)),
+        multi_permit_holders_range(Deadline(0), Deadline(now.0)),
     ] {
         let most = gone.len() + count;
         set.walk(range, Side::Lowest, |member, _| {
@@ -431,7 +439,7 @@ fn drop_batch(set: &mut Key<'_>, now: UnixMillis, count: usize) {
     }
     let owners = gone
         .iter()
-        .filter_map(|member| share::owner_of_holder(member));
+        .filter_map(|member| share::owner_of_holder_member(member));
     let mut members = grant_members_of(set, &owners.collect::<Vec<_>>());
     members.append(&mut gone);
     remove(set, &members);
@@ -453,7 +461,7 @@ fn grant_members_of(set: &KeyView<'_>, owners: &[Owner<'_>]) -> Vec<Member> {
     tokens.sort_unstable();
     tokens.dedup();
     let is_theirs = |member: &Member| {
-        share::owner_of_grant(member).is_some_and(|owner| owners.contains(&owner))
+        share::owner_of_grant_member(member).is_some_and(|owner| owners.contains(&owner))
     };
     tokens
         .into_iter()
@@ -468,7 +476,7 @@ fn grant_members_of_one(set: &KeyView<'_>, owner: Owner<'_>) -> Vec<Member> {
         return Vec::new();
     };
     let mut found = members(set, token_range(token));
-    found.retain(|member| share::owner_of_grant(member) == Some(owner));
+    found.retain(|member| share::owner_of_grant_member(member) == Some(owner));
     found
 }
 

@@ -9,7 +9,7 @@ use std::io::ErrorKind;
 
 /// The result of a trial write to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Writable {
+pub(super) enum WriteProbeOutcome {
     Yes,
     /// The server currently refuses all writes.
     NotNow,
@@ -20,16 +20,16 @@ pub(super) enum Writable {
 /// Tests whether `key` can be written, by probing with `PEXPIREAT key 1 GT`. The server checks it like any write command,
 /// but `GT` keeps it from changing the expiry. A cluster node refuses it if the slot has moved, or if the slot is
 /// migrating and the key is already gone.
-pub(super) fn probe_write(ctx: Context<'_>, key: &[u8]) -> Writable {
+pub(super) fn probe_write(ctx: Context<'_>, key: &[u8]) -> WriteProbeOutcome {
     match probe_expiry(ctx, key) {
-        Value::Error(_, kind) if refuses_all_writes(kind) => Writable::NotNow,
-        Value::Error(..) => Writable::NotHere,
-        _ => Writable::Yes,
+        Value::Error(_, kind) if refuses_all_writes(kind) => WriteProbeOutcome::NotNow,
+        Value::Error(..) => WriteProbeOutcome::NotHere,
+        _ => WriteProbeOutcome::Yes,
     }
 }
 
 /// If the server currently refuses all writes, returns the text of its error.
-pub(crate) fn write_error(ctx: Context<'_>, key: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn all_writes_refusal_text(ctx: Context<'_>, key: &[u8]) -> Option<Vec<u8>> {
     match probe_expiry(ctx, key) {
         Value::Error(text, kind) if refuses_all_writes(kind) => Some(text),
         _ => None,

@@ -17,13 +17,15 @@ impl Locks {
     /// voted tokens. Then records whether the AOF can be trusted to have all locks and votes.
     pub(super) fn read_startup_files(&mut self, ctx: Context<'_>) {
         let quiet = &mut self.quiet;
-        quiet.locks_marker = MarkerFile::find(path_beside_aof(ctx, "quiet-locks"));
-        quiet.votes_marker = MarkerFile::find(path_beside_aof(ctx, "quiet-votes"));
+        quiet.locks_marker = MarkerFile::check_on_disk(path_beside_aof(ctx, "quiet-locks"));
+        quiet.votes_marker = MarkerFile::check_on_disk(path_beside_aof(ctx, "quiet-votes"));
         let (ceiling, highest) = TokenCeiling::read(ctx, path_beside_aof(ctx, "tokens"));
         quiet.token_ceiling = ceiling;
-        self.engine.fence.raise_vote_floor(highest.unwrap_or(0));
-        quiet.is_durable = syncs_every_write(ctx);
-        quiet.startup_aof = quiet.is_durable.then_some(AofContents {
+        self.engine
+            .token_generator
+            .raise_vote_floor(highest.unwrap_or(0));
+        quiet.is_aof_durable = syncs_every_write(ctx);
+        quiet.startup_aof = quiet.is_aof_durable.then_some(AofContents {
             has_all_locks: !quiet.locks_marker.is_on_disk()
                 && trusts_own_aof(quiet.needed_replicas, ctx.is_in_cluster()),
             has_all_votes: !quiet.votes_marker.is_on_disk() && highest.is_some(),
@@ -34,7 +36,7 @@ impl Locks {
     /// synced on every write is flagged too, since the server may restart with settings under which it would trust that
     /// file.
     pub(crate) fn write_markers(&mut self, ctx: Context<'_>) {
-        self.quiet.is_durable = syncs_every_write(ctx);
+        self.quiet.is_aof_durable = syncs_every_write(ctx);
         self.write_missing_markers(ctx);
     }
 
@@ -48,7 +50,7 @@ impl Locks {
     }
 
     fn write_missing_markers(&mut self, ctx: Context<'_>) {
-        let is_durable = self.quiet.is_durable;
+        let is_durable = self.quiet.is_aof_durable;
         for (marker, quiet) in self.markers() {
             let has_file = is_durable || ctx.has_aof() || marker.has_aof_folder();
             if has_file && aof_may_lack_locks(ctx, is_durable, quiet) {
@@ -58,12 +60,12 @@ impl Locks {
     }
 
     /// Removes the marker files that flag the AOF as incomplete, once the AOF has every lock.
-    pub(crate) fn remove_markers(&mut self, ctx: Context<'_>) {
-        let is_durable = self.quiet.is_durable;
+    pub(crate) fn remove_unneeded_markers(&mut self, ctx: Context<'_>) {
+        let is_durable = self.quiet.is_aof_durable;
         for (marker, quiet) in self.markers() {
             if marker.is_on_disk()
                 && !aof_may_lack_locks(ctx, is_durable, quiet)
-                && !awaits_rewrite(ctx)
+                && !aof_may_be_outdated(ctx)
             {
                 marker.remove(ctx);
             }
@@ -81,8 +83,8 @@ impl Locks {
     /// Saves an upper bound on the tokens that this node has voted for, if the AOF is synced on every write. Must be
     /// called before the reply to a vote is sent.
     pub(crate) fn store_token_ceiling(&mut self, ctx: Context<'_>) {
-        if self.quiet.is_durable {
-            let highest = self.engine.fence.highest_voted();
+        if self.quiet.is_aof_durable {
+            let highest = self.engine.token_generator.highest_voted();
             self.quiet.token_ceiling.raise_above(ctx, highest);
         }
     }
@@ -101,7 +103,7 @@ fn aof_may_lack_locks(ctx: Context<'_>, is_durable: bool, quiet: QuietTime) -> b
 
 /// Whether the AOF may be outdated. After a full sync, or after being enabled, it is outdated until a rewrite succeeds.
 /// `INFO` does not distinguish that rewrite from a routine one, so any pending or failed rewrite counts.
-fn awaits_rewrite(ctx: Context<'_>) -> bool {
+fn aof_may_be_outdated(ctx: Context<'_>) -> bool {
     let is = |field, value| {
         ctx.info(c"persistence", field)
             .is_some_and(|text| text == value)

@@ -60,7 +60,7 @@ impl Locks {
             if has_needed_replicas(ctx) {
                 self.engine.quiet.begin(ms, passed_ms, now);
             } else {
-                self.engine.quiet.begin_suspended(ms);
+                self.engine.quiet.begin_with_pending_countdown(ms);
             }
         }
         self.write_markers(ctx);
@@ -76,7 +76,7 @@ impl Locks {
             if file.has_all_votes {
                 self.end_vote_pause();
             }
-            self.remove_markers(ctx);
+            self.remove_unneeded_markers(ctx);
         }
     }
 
@@ -98,8 +98,8 @@ impl Locks {
             self.record_enough_replicas(ctx);
         }
         self.send_proof(ctx);
-        self.remove_markers(ctx);
-        self.quiet.report.log(ctx, self.engine.quiet);
+        self.remove_unneeded_markers(ctx);
+        self.quiet.report.log_grant_pause(ctx, self.engine.quiet);
         self.quiet.report.log_vote_pause(ctx, self.quiet.vote_pause);
     }
 
@@ -112,7 +112,7 @@ impl Locks {
 
     /// Whether a coordinator has used this server as a node of its quorum.
     pub(crate) fn is_quorum_node(&self) -> bool {
-        self.quiet.report.is_node
+        self.quiet.report.is_quorum_node
     }
 
     /// Milliseconds until this node may vote again, or 0.
@@ -121,14 +121,16 @@ impl Locks {
     }
 
     fn end_vote_pause(&mut self) {
-        if self.quiet.vote_pause.end() {
-            self.engine.fence.raise_floor_to_now(clocks().wall);
+        if self.quiet.vote_pause.cancel_countdown() {
+            self.engine
+                .token_generator
+                .raise_floor_to_now(clocks().wall);
         }
     }
 
     /// Rechecks `min-replicas-to-write` after the settings or the connected replicas change. Warns if it is not
     /// enforced on a server with replicas and `lock.max-ttl`, since a primary that is cut off would then keep granting.
-    pub(crate) fn check_replicas(&mut self, ctx: Context<'_>) {
+    pub(crate) fn update_replica_dependence(&mut self, ctx: Context<'_>) {
         self.quiet.needed_replicas = settings::needed_replicas(ctx);
         let replicas = if self.quiet.needed_replicas > 0 {
             ReplicaDependence::Needed
@@ -157,7 +159,7 @@ pub(crate) fn end_quiet(ctx: Context<'_>, locks: &mut Locks) {
     locks.update_doubt(ctx);
     locks.engine.end_quiet();
     locks.end_vote_pause();
-    locks.remove_markers(ctx);
+    locks.remove_unneeded_markers(ctx);
 }
 
 /// Fails with `NOVOTE` while this node's voting is paused after a restart or promotion.
@@ -165,7 +167,7 @@ pub(crate) fn end_quiet(ctx: Context<'_>, locks: &mut Locks) {
 /// The first call after the pause also makes the node's current time the lower bound for new tokens. The node may have
 /// forgotten its earlier tokens, and could otherwise accept a lower one from a coordinator whose clock is behind.
 pub(crate) fn check_may_vote(locks: &mut Locks) -> Result<(), Error> {
-    locks.quiet.report.is_node = true;
+    locks.quiet.report.is_quorum_node = true;
     if locks.vote_pause_left_ms() > 0 {
         return Err(Error::MayNotVote);
     }

@@ -34,7 +34,7 @@ impl Locks {
             self.quiet.listens_to_cluster = true;
             ctx.listen_to_cluster::<Self>();
         }
-        self.quiet.report.log(ctx, self.engine.quiet);
+        self.quiet.report.log_grant_pause(ctx, self.engine.quiet);
     }
 
     /// Saves this server's state at its demotion, so that it can later prove that its successor has every lock. Must be
@@ -44,7 +44,7 @@ impl Locks {
         self.quiet.send_proof_until = None;
         self.quiet.failover.on_demotion(OldPrimary {
             final_position: replication_position(ctx),
-            highest_token: self.engine.fence.highest(),
+            highest_token: self.engine.token_generator.highest(),
             is_in_quiet_time: self.engine.quiet.left_ignoring_doubt(clocks()) > 0,
             has_max_ttl: self.engine.max_ttl.millis() > 0,
             is_in_transaction: ctx.is_in_transaction(),
@@ -123,7 +123,7 @@ impl Locks {
                 offset: first_own_byte.saturating_sub(1),
             },
         };
-        let fence = &mut self.engine.fence;
+        let fence = &mut self.engine.token_generator;
         let verdict = self
             .quiet
             .failover
@@ -131,8 +131,8 @@ impl Locks {
         self.quiet.report.log_proof_verdict(ctx, verdict);
         verdict?;
         self.engine.end_quiet();
-        self.remove_markers(ctx);
-        self.quiet.report.log(ctx, self.engine.quiet);
+        self.remove_unneeded_markers(ctx);
+        self.quiet.report.log_grant_pause(ctx, self.engine.quiet);
         Ok(())
     }
 }

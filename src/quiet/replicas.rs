@@ -34,7 +34,7 @@ impl Locks {
         self.engine.set_doubt(doubt);
         let requests = &mut self.quiet.sync_requests;
         requests.listen::<Self>(ctx, doubt.is_some());
-        doubt.is_some() && seen.is_some_and(|seen| seen.has_enough_connections())
+        doubt.is_some() && seen.is_some_and(|seen| seen.has_enough_online_replicas())
     }
 
     /// Records a replica's `PSYNC id offset`, where `offset` is the first byte that it lacks. For `SYNC` both are
@@ -59,7 +59,7 @@ impl Locks {
         }
         let needed = self.quiet.needed_replicas;
         Some(ReplicationState {
-            has_needed_replicas: replication_info_number(ctx, c"min_slaves_good_slaves")? >= needed,
+            is_min_replicas_met: replication_info_number(ctx, c"min_slaves_good_slaves")? >= needed,
             position: replication_position(ctx),
             acknowledged_offsets: acknowledged_offsets(ctx),
             needed_replicas: usize::try_from(needed).ok()?,

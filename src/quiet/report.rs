@@ -28,7 +28,7 @@ pub(crate) struct QuietReport {
     logged_reason: QuietReason,
     /// Whether this server is known to be a quorum node, because it has received a request such as `LOCK.NODE VOTE` or
     /// `LOCK.NODE STATUS`. A pause in voting is logged, and shown by `LOCK.DOCTOR`, only if this is set.
-    pub(super) is_node: bool,
+    pub(super) is_quorum_node: bool,
     has_logged_vote_pause: bool,
 }
 
@@ -36,7 +36,7 @@ impl QuietReport {
     pub(super) fn on_promotion(&mut self) {
         *self = Self {
             was_promoted: true,
-            is_node: self.is_node,
+            is_quorum_node: self.is_quorum_node,
             ..Self::default()
         };
     }
@@ -67,7 +67,7 @@ impl QuietReport {
                     If you know that no other server was a primary, LOCK.QUIET END ends the wait."
                 .to_owned();
         }
-        if reason == QuietReason::LacksReplicas && !quiet.is_suspended() {
+        if reason == QuietReason::LacksReplicas && !quiet.is_countdown_pending() {
             return "too few replicas respond for min-replicas-to-write. The wait ends when they are back, unless they \
                     may have followed another primary."
                 .to_owned();
@@ -98,7 +98,7 @@ impl QuietReport {
         let now = clocks();
         if quiet.left_ms(now) == 0 {
             QuietReason::NotQuiet
-        } else if quiet.is_suspended() {
+        } else if quiet.is_countdown_pending() {
             QuietReason::LacksReplicas
         } else if matches!(quiet.doubt, Some(Doubt::Replaced { .. })) {
             QuietReason::MayBeReplaced
@@ -117,7 +117,7 @@ impl QuietReport {
     pub(super) fn advice(&self, quiet: QuietTime) -> Option<String> {
         let reason = self.reason(quiet);
         (reason != QuietReason::NotQuiet).then(|| {
-            let (time, why) = (time_left(quiet, " more"), self.explain(reason, quiet));
+            let (time, why) = (time_left_text(quiet, " more"), self.explain(reason, quiet));
             // The CLI looks for the words before the colon, and for "it is quiet for".
             format!("This server grants no locks now: it is quiet{time}, since {why}")
         })
@@ -139,7 +139,7 @@ impl QuietReport {
 
     fn vote_pause_text(&self, votes: QuietTime) -> Option<String> {
         let left = votes.left_ms(clocks());
-        (self.is_node && left > 0).then(|| {
+        (self.is_quorum_node && left > 0).then(|| {
             format!(
                 "does not vote for {left} ms more, since it may have forgotten locks of its quorum. Stop no other node \
                  until then. If all nodes are new, LOCK.QUIET END ends the wait."
@@ -148,13 +148,13 @@ impl QuietReport {
     }
 
     /// Logs when this primary pauses or resumes granting locks, or when the reason for the pause changes.
-    pub(super) fn log(&mut self, ctx: Context<'_>, quiet: QuietTime) {
+    pub(super) fn log_grant_pause(&mut self, ctx: Context<'_>, quiet: QuietTime) {
         let reason = self.reason(quiet);
         if mem::replace(&mut self.logged_reason, reason) == reason {
             return;
         }
         if reason != QuietReason::NotQuiet {
-            let (time, why) = (time_left(quiet, ""), self.explain(reason, quiet));
+            let (time, why) = (time_left_text(quiet, ""), self.explain(reason, quiet));
             ctx.log(&format!("redis-lock: grants no locks{time}, since {why}"));
         } else if !ctx.is_replica() {
             ctx.log("redis-lock: grants locks again");
@@ -164,7 +164,7 @@ impl QuietReport {
 
 /// Formats the time until grants resume. Returns an empty string if there is no countdown, and the server is only
 /// waiting for its replicas to respond.
-fn time_left(quiet: QuietTime, suffix: &str) -> String {
+fn time_left_text(quiet: QuietTime, suffix: &str) -> String {
     let now = clocks();
     if quiet.doubt == Some(Doubt::Unconfirmed) && quiet.left_ignoring_doubt(now) == 0 {
         String::new()

@@ -73,13 +73,13 @@ pub(super) fn has_needed_replicas(ctx: Context<'_>) -> bool {
 /// Whether the settings show that every write is synced to the AOF before its reply, and a restart loads that AOF. With
 /// `preload-file`, a restart loads a backup instead.
 pub(super) fn syncs_every_write(ctx: Context<'_>) -> bool {
-    has_setting(ctx, "appendonly", "yes")
-        && has_setting(ctx, "appendfsync", "always")
-        && has_setting(ctx, "no-appendfsync-on-rewrite", "no")
-        && has_setting(ctx, "preload-file", "")
+    setting_equals(ctx, "appendonly", "yes")
+        && setting_equals(ctx, "appendfsync", "always")
+        && setting_equals(ctx, "no-appendfsync-on-rewrite", "no")
+        && setting_equals(ctx, "preload-file", "")
 }
 
 /// Whether a server setting equals `value`. An unavailable setting counts as empty.
-fn has_setting(ctx: Context<'_>, name: &str, value: &str) -> bool {
+fn setting_equals(ctx: Context<'_>, name: &str, value: &str) -> bool {
     ctx.setting(name).eq_ignore_ascii_case(value)
 }

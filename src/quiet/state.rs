@@ -19,7 +19,7 @@ pub(crate) struct QuietTimes {
     /// Whether startup is complete. Set on the first cron tick, which comes after the data is loaded.
     pub(super) is_startup_done: bool,
     /// Whether the settings show that every write is synced to the AOF before its reply, and that a restart loads it.
-    pub(super) is_durable: bool,
+    pub(super) is_aof_durable: bool,
     /// The marker file that warns the server, at its next start, that the AOF may lack non-quorum locks.
     pub(super) locks_marker: MarkerFile,
     /// The marker file that warns the server, at its next start, that the AOF may lack quorum votes.

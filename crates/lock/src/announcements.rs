@@ -31,18 +31,18 @@ pub(crate) const MAX_TTL_PER_KEEP: u64 = 3;
 /// Without a delay it could fire in the same event loop iteration, before the AOF is written.
 const RETRY_US: u64 = 20;
 
-type Message = SmallVec<[u8; 64]>;
+type GrantMessage = SmallVec<[u8; 64]>;
 
 /// Grant messages that are buffered until their grants are in the AOF.
 #[derive(Debug, Default)]
-pub struct Announcements {
-    buffered: VecDeque<(Rc<[u8]>, Message)>,
+pub struct GrantMessageBuffer {
+    buffered: VecDeque<(Rc<[u8]>, GrantMessage)>,
     /// How many messages at the front of `buffered` are safe to publish.
     persisted_count: usize,
     publish_at: Option<MonotonicMicros>,
 }
 
-impl Announcements {
+impl GrantMessageBuffer {
     pub fn is_empty(&self) -> bool {
         self.buffered.is_empty()
     }
@@ -67,7 +67,7 @@ impl Announcements {
         &mut self,
         keys: &mut impl Keyspace,
         channel: &Rc<[u8]>,
-        message: Message,
+        message: GrantMessage,
         now: MonotonicMicros,
     ) {
         if keys.has_append_only_file() {
@@ -96,8 +96,8 @@ impl Announcements {
 }
 
 /// Formats the message `id token span`.
-pub(crate) fn format_grant_message(id: RequestId<'_>, token: Token, span_ms: u64) -> Message {
-    let mut message = Message::from_slice(id.bytes());
+pub(crate) fn format_grant_message(id: RequestId<'_>, token: Token, span_ms: u64) -> GrantMessage {
+    let mut message = GrantMessage::from_slice(id.bytes());
     for number in [token.get(), span_ms] {
         message.push(b' ');
         message.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());

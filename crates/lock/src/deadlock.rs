@@ -54,16 +54,16 @@ struct PendingWait {
     ticket: Option<Ticket>,
     mode: Mode,
     /// The index in `CycleSearch::edges` of the edge that led to this owner.
-    previous: Option<usize>,
+    previous_edge_index: Option<usize>,
 }
 
-/// An edge of the wait-for graph: `owner` waits for `lock`, and `holder` holds that lock or is ahead in its queue.
+/// An edge of the wait-for graph: `owner` waits for `lock`, and `blocker` holds that lock or is ahead in its queue.
 struct Edge {
     owner: OwnerBuf,
     lock: LockName,
-    holder: OwnerBuf,
+    blocker: OwnerBuf,
     is_queued_behind: bool,
-    previous: Option<usize>,
+    previous_edge_index: Option<usize>,
 }
 
 /// Describes the cycle that a request for `locks` would close. Returns `None` if the search finds no cycle within
@@ -81,7 +81,7 @@ pub(super) fn find_cycle<C: Client>(
     }
     let mut search = CycleSearch {
         table,
-        undelivered,
+        undelivered_holds: undelivered,
         new_waiter,
         edges: Vec::new(),
         visited_owners: HashSet::new(),
@@ -95,7 +95,7 @@ pub(super) fn find_cycle<C: Client>(
             lock: lock.clone(),
             ticket: None,
             mode: new_waiter.mode,
-            previous: None,
+            previous_edge_index: None,
         }));
     search.run(keys)
 }
@@ -116,20 +116,20 @@ fn may_be_waited_for<C: Client>(
     keys: &mut impl Keyspace,
     new_waiter: &NewWaiter<'_>,
 ) -> bool {
-    let mut shared = table.holders().shared_with_writer();
-    table.holders().holds_exclusively(new_waiter.owner)
+    let mut shared = table.holders().shared_locks_with_waiting_writer();
+    table.holders().holds_any_exclusively(new_waiter.owner)
         || shared.len() > MAX_SHARED_CHECKED
         || shared.any(|lock| has_share(keys, lock, new_waiter.owner, new_waiter.now))
 }
 
 fn has_share(keys: &mut impl Keyspace, lock: &LockName, owner: &OwnerBuf, now: UnixMillis) -> bool {
-    let requester = Requester::of(owner.as_owner());
+    let requester = Requester::for_owner(owner.as_owner());
     matches!(keys.state(lock.as_lock(), requester, now), Ok(LockState::Shared(shares)) if shares.own_share.is_some())
 }
 
 struct CycleSearch<'a, C: Client> {
     table: &'a WaitTable<C>,
-    undelivered: &'a [UndeliveredHold],
+    undelivered_holds: &'a [UndeliveredHold],
     new_waiter: &'a NewWaiter<'a>,
     edges: Vec<Edge>,
     /// The owners that the search has already visited.
@@ -152,7 +152,7 @@ impl<C: Client> CycleSearch<'_, C> {
                 .find(|owner| **owner != wait.owner && *owner != self.new_waiter.owner)
                 .cloned();
             if wait.ticket.is_none() || before.is_none() {
-                for holder in self.holders(&wait, keys) {
+                for holder in self.blocking_holders(&wait, keys) {
                     if !self.is_hold_undelivered(&wait.lock, &holder)
                         && self.follow_edge(&wait, &holder, false)
                     {
@@ -169,22 +169,22 @@ impl<C: Client> CycleSearch<'_, C> {
 
     /// Whether `owner`'s hold is about to be released because its client disconnected before the reply.
     fn is_hold_undelivered(&self, lock: &LockName, owner: &OwnerBuf) -> bool {
-        let mut holds = self.undelivered.iter();
+        let mut holds = self.undelivered_holds.iter();
         holds.any(|hold| {
             hold.keep_ms_and_rank.is_none() && hold.lock == *lock && hold.owner == *owner
         })
     }
 
     /// The holders of the lock that could be part of a cycle.
-    fn holders(&mut self, wait: &PendingWait, keys: &mut impl Keyspace) -> Vec<OwnerBuf> {
+    fn blocking_holders(&mut self, wait: &PendingWait, keys: &mut impl Keyspace) -> Vec<OwnerBuf> {
         if wait.ticket.is_some()
             && !keys.can_read_other_keys()
             && let Some(CachedHolder::Exclusive(owner, _)) =
-                self.table.holder(&wait.lock, self.new_waiter.now)
+                self.table.cached_holder(&wait.lock, self.new_waiter.now)
         {
             return vec![owner.clone()];
         }
-        let requester = Requester::of(self.new_waiter.owner.as_owner());
+        let requester = Requester::for_owner(self.new_waiter.owner.as_owner());
         match keys.state(wait.lock.as_lock(), requester, self.new_waiter.now) {
             Ok(LockState::Exclusive(hold)) => Owner::new(&hold.owner)
                 .map(OwnerBuf::from)
@@ -202,7 +202,9 @@ impl<C: Client> CycleSearch<'_, C> {
                 if shares.own_share.is_some() {
                     return vec![self.new_waiter.owner.clone()];
                 }
-                let known = self.table.take_sharers(&wait.lock, shares.highest_token);
+                let known = self
+                    .table
+                    .take_cached_sharers(&wait.lock, shares.highest_token);
                 let sharers = self.waiting_sharers(&wait.lock, known, keys);
                 // If the search ran out of steps, `sharers` may be stale, and list owners that have released the lock.
                 // Following those could report a false deadlock.
@@ -234,35 +236,35 @@ impl<C: Client> CycleSearch<'_, C> {
         let waits = |owner: &OwnerBuf| table.waits_of(owner).next().is_some();
         let WaitingSharers {
             mut owners,
-            next_ticket: next,
+            first_unscanned_ticket: next,
         } = known;
         owners.retain(waits);
-        let limit = (owners.len() + table.len_from(next)).min(table.len());
+        let limit = (owners.len() + table.max_waiters_from_ticket(next)).min(table.len());
         if let Some(mut owners) = keys.sharers(lock.as_lock(), limit.min(self.steps_left), now) {
             self.steps_left -= owners.len();
             owners.retain(waits);
             let next = table.end_ticket();
             return WaitingSharers {
                 owners,
-                next_ticket: next,
+                first_unscanned_ticket: next,
             };
         }
         let Some(left) = self.steps_left.checked_sub(owners.len()) else {
             self.steps_left = 0;
             return WaitingSharers {
                 owners,
-                next_ticket: next,
+                first_unscanned_ticket: next,
             };
         };
         self.steps_left = left;
         owners.retain(|owner| has_share(keys, lock, owner, now));
         let mut seen: HashSet<OwnerBuf> = owners.iter().cloned().collect();
-        for (next, owner) in table.owners_from(next) {
+        for (next, owner) in table.waiting_owners_from_ticket(next) {
             if seen.insert(owner.clone()) {
                 let Some(left) = self.steps_left.checked_sub(1) else {
                     return WaitingSharers {
                         owners,
-                        next_ticket: next,
+                        first_unscanned_ticket: next,
                     };
                 };
                 self.steps_left = left;
@@ -274,7 +276,7 @@ impl<C: Client> CycleSearch<'_, C> {
         let next = table.end_ticket();
         WaitingSharers {
             owners,
-            next_ticket: next,
+            first_unscanned_ticket: next,
         }
     }
 
@@ -286,9 +288,9 @@ impl<C: Client> CycleSearch<'_, C> {
         self.edges.push(Edge {
             owner: wait.owner.clone(),
             lock: wait.lock.clone(),
-            holder: holder.clone(),
+            blocker: holder.clone(),
             is_queued_behind: is_behind,
-            previous: wait.previous,
+            previous_edge_index: wait.previous_edge_index,
         });
         if is_requester || !self.visited_owners.insert(holder.clone()) {
             return is_requester;
@@ -305,7 +307,7 @@ impl<C: Client> CycleSearch<'_, C> {
                     lock: lock.clone(),
                     ticket: Some(place),
                     mode: waiter.mode,
-                    previous: Some(number),
+                    previous_edge_index: Some(number),
                 });
             }
         }
@@ -326,9 +328,9 @@ impl<C: Client> CycleSearch<'_, C> {
                 } else {
                     "held by"
                 },
-                printable(step.holder.as_owner().bytes())
+                printable(step.blocker.as_owner().bytes())
             ));
-            next = step.previous;
+            next = step.previous_edge_index;
         }
         cycle.reverse();
         if let Some(more) = cycle.len().checked_sub(MAX_STEPS_SHOWN).filter(|&n| n > 0) {

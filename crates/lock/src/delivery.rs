@@ -50,7 +50,7 @@ pub(super) struct DeliveryReceipt(Rc<Cell<bool>>);
 
 impl DeliveryReceipt {
     /// Creates a flag that is already set, for a hold that a client may know about and that must never be undone.
-    pub(super) fn delivered() -> Self {
+    pub(super) fn already_delivered() -> Self {
         Self(Rc::new(Cell::new(true)))
     }
 
@@ -96,7 +96,10 @@ impl InFlightGrants {
 
     /// Stops tracking a grant. Returns its holds for undoing if no client has received the grant, and no other pending
     /// reply carries it.
-    pub(super) fn remove(&mut self, grant: Grant) -> impl Iterator<Item = UndeliveredHold> {
+    pub(super) fn finish_and_take_undelivered(
+        &mut self,
+        grant: Grant,
+    ) -> impl Iterator<Item = UndeliveredHold> {
         let is_repeated = grant.request_id.as_ref().is_some_and(|request| {
             self.received_by_retry
                 .iter()

@@ -46,9 +46,9 @@ impl Token {
     }
 }
 
-/// How far ahead of the clock a stored token may be for `TokenGenerator::observe` to record it: ten seconds, in
-/// microseconds. `TokenGenerator::mint` then returns higher tokens. The margin allows for a clock that was set back
-/// across a restart.
+/// How far ahead of the clock a stored token may be for `TokenGenerator::raise_highest_if_plausible` to record it: ten
+/// seconds, in microseconds. `TokenGenerator::mint` then returns higher tokens. The margin allows for a clock that was
+/// set back across a restart.
 ///
 /// Without a limit, anyone with write access to one key could forge a record and push all tokens far ahead. After a
 /// restart tokens would fall back to the clock, and systems that check them would reject valid writes.
@@ -72,7 +72,7 @@ pub struct TokenGenerator {
 /// build have the same collisions, and can still agree on a token.
 #[derive(Clone, Debug, Default)]
 struct HighestByLock {
-    highest: HashMap<u64, u64>,
+    highest_by_bucket: HashMap<u64, u64>,
     /// A lower bound for all buckets, which covers tokens whose lock is unknown.
     floor: u64,
 }
@@ -86,14 +86,17 @@ impl HighestByLock {
     }
 
     fn highest(&self, lock: Lock<'_>) -> u64 {
-        let highest = self.highest.get(&Self::bucket_of(lock));
+        let highest = self.highest_by_bucket.get(&Self::bucket_of(lock));
         highest.map_or(self.floor, |highest| self.floor.max(*highest))
     }
 
     /// Raises the lock's bucket to `token`, unless the token is so far ahead of `now` that it is treated as forged.
     fn raise_bucket(&mut self, lock: Lock<'_>, token: Token, now: UnixMicros) {
         if !TokenGenerator::is_forged(token, now) {
-            let highest = self.highest.entry(Self::bucket_of(lock)).or_default();
+            let highest = self
+                .highest_by_bucket
+                .entry(Self::bucket_of(lock))
+                .or_default();
             *highest = token.0.max(*highest);
         }
     }
@@ -131,7 +134,7 @@ impl TokenGenerator {
     /// Records a token that this quorum node has granted for `lock`, or has read from the stored lock. Ignores a token
     /// that is treated as forged.
     pub fn record_vote(&mut self, lock: Lock<'_>, token: Token, now: UnixMicros) {
-        self.observe(token, now);
+        self.raise_highest_if_plausible(token, now);
         self.highest_by_lock_mut().raise_bucket(lock, token, now);
         if !Self::is_forged(token, now) {
             self.highest_voted = self.highest_voted.max(token.0);
@@ -163,7 +166,7 @@ impl TokenGenerator {
     /// Records the token of a grant of `lock`, so that later grants of that lock to a quorum coordinator get a higher
     /// one. Does nothing unless this server is a quorum node.
     #[inline]
-    pub fn record_grant(&mut self, lock: Lock<'_>, token: Token, now: UnixMicros) {
+    pub fn raise_highest_of_lock(&mut self, lock: Lock<'_>, token: Token, now: UnixMicros) {
         if let Some(by_lock) = &mut self.highest_by_lock {
             by_lock.raise_bucket(lock, token, now);
         }
@@ -185,7 +188,7 @@ impl TokenGenerator {
 
     /// Records an existing token, such as that of a stored lock, so that `mint` returns higher ones from now on.
     /// Ignores a token more than `MAX_AHEAD` ahead of `now`.
-    pub fn observe(&mut self, token: Token, now: UnixMicros) {
+    pub fn raise_highest_if_plausible(&mut self, token: Token, now: UnixMicros) {
         if token.0 > self.highest && token.0 <= now.0.saturating_add(MAX_AHEAD) {
             self.highest = token.0;
         }
@@ -215,11 +218,11 @@ mod tests {
     #[test]
     fn observe_ignores_a_token_too_far_ahead_of_the_clock() {
         let mut fence = TokenGenerator::default();
-        fence.observe(token(Token::MAX), UnixMicros(5));
+        fence.raise_highest_if_plausible(token(Token::MAX), UnixMicros(5));
         assert_eq!(fence.mint(UnixMicros(5)), Some(token(5)));
-        fence.observe(token(MAX_AHEAD + 7), UnixMicros(6));
+        fence.raise_highest_if_plausible(token(MAX_AHEAD + 7), UnixMicros(6));
         assert_eq!(fence.mint(UnixMicros(6)), Some(token(6)));
-        fence.observe(token(MAX_AHEAD + 7), UnixMicros(7));
+        fence.raise_highest_if_plausible(token(MAX_AHEAD + 7), UnixMicros(7));
         assert_eq!(fence.mint(UnixMicros(7)), Some(token(MAX_AHEAD + 8)));
     }
 
@@ -240,7 +243,7 @@ mod tests {
         // A local grant (`mint`) of `OTHER` gets 10, which is above all quorum tokens (`mint_for_vote`) so far. The
         // next quorum token for `OTHER` must exceed that, so it is 11. `LOCK` is unaffected, and goes from 9 to 10.
         assert_eq!(fence.mint(UnixMicros(5)), Some(token(10)));
-        fence.record_grant(OTHER, token(10), UnixMicros(5));
+        fence.raise_highest_of_lock(OTHER, token(10), UnixMicros(5));
         let other = fence.mint_for_vote(OTHER, token(2), UnixMicros(1));
         assert_eq!(other, Some(token(11)));
         assert_eq!(propose(&mut fence, 3), Some(token(10)));
@@ -263,7 +266,7 @@ mod tests {
     #[test]
     fn mint_exceeds_a_stored_token_that_is_ten_seconds_ahead() {
         let mut fence = TokenGenerator::default();
-        fence.observe(token(10_000_000), UnixMicros(0));
+        fence.raise_highest_if_plausible(token(10_000_000), UnixMicros(0));
         assert_eq!(fence.mint(UnixMicros(0)), Some(token(10_000_001)));
     }
 
@@ -303,7 +306,7 @@ mod tests {
             let mut floor = 0;
             for (now, seen) in steps {
                 if let Some(seen) = seen {
-                    fence.observe(token(seen), UnixMicros(now));
+                    fence.raise_highest_if_plausible(token(seen), UnixMicros(now));
                     floor = floor.max(seen);
                 }
                 let minted = fence.mint(UnixMicros(now)).expect("far from the end").get();

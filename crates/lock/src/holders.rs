@@ -36,7 +36,7 @@ impl CachedHolder {
     }
 
     /// The owner of an exclusively held lock.
-    pub(super) fn owner(&self) -> Option<&OwnerBuf> {
+    pub(super) fn exclusive_owner(&self) -> Option<&OwnerBuf> {
         match self {
             Self::Exclusive(owner, _) => Some(owner),
             Self::Unknown | Self::Shared => None,
@@ -44,7 +44,7 @@ impl CachedHolder {
     }
 
     /// Returns the holder in `state` if it may differ from `self`.
-    pub(super) fn updated_from(&self, state: &LockState<'_>) -> Option<Self> {
+    pub(super) fn replacement_if_changed(&self, state: &LockState<'_>) -> Option<Self> {
         let is_same = match (self, state) {
             (Self::Exclusive(owner, token), LockState::Exclusive(hold)) => {
                 *token == hold.token() && *owner.as_owner().bytes() == *hold.owner
@@ -63,18 +63,20 @@ pub(super) struct HolderIndex {
     exclusive_counts: BTreeMap<OwnerBuf, usize>,
     /// The locks that are held in shared mode and that an exclusive request waits for. Locks with only shared waiters
     /// are left out, since the deadlock search does not visit their holders.
-    shared_with_writer: BTreeSet<LockName>,
+    shared_locks_with_waiting_writer: BTreeSet<LockName>,
 }
 
 impl HolderIndex {
     /// Whether `owner` is cached as the exclusive holder of any contended lock.
-    pub(super) fn holds_exclusively(&self, owner: &OwnerBuf) -> bool {
+    pub(super) fn holds_any_exclusively(&self, owner: &OwnerBuf) -> bool {
         self.exclusive_counts.contains_key(owner)
     }
 
     /// The shared locks that an exclusive request waits for.
-    pub(super) fn shared_with_writer(&self) -> impl ExactSizeIterator<Item = &LockName> {
-        self.shared_with_writer.iter()
+    pub(super) fn shared_locks_with_waiting_writer(
+        &self,
+    ) -> impl ExactSizeIterator<Item = &LockName> {
+        self.shared_locks_with_waiting_writer.iter()
     }
 
     pub(super) fn add(
@@ -87,12 +89,12 @@ impl HolderIndex {
             CachedHolder::Exclusive(owner, _) => {
                 *self.exclusive_counts.entry(owner.clone()).or_default() += 1;
             }
-            _ => self.set_has_writer(name, holder, has_exclusive_waiter),
+            _ => self.set_has_waiting_writer(name, holder, has_exclusive_waiter),
         }
     }
 
     /// Updates whether a shared lock has an exclusive waiter.
-    pub(super) fn set_has_writer(
+    pub(super) fn set_has_waiting_writer(
         &mut self,
         name: &LockName,
         holder: &CachedHolder,
@@ -100,9 +102,9 @@ impl HolderIndex {
     ) {
         match holder {
             CachedHolder::Shared if has_exclusive_waiter => {
-                self.shared_with_writer.insert(name.clone())
+                self.shared_locks_with_waiting_writer.insert(name.clone())
             }
-            CachedHolder::Shared => self.shared_with_writer.remove(name),
+            CachedHolder::Shared => self.shared_locks_with_waiting_writer.remove(name),
             _ => return,
         };
     }
@@ -119,13 +121,13 @@ impl HolderIndex {
                 }
             }
             CachedHolder::Shared => {
-                self.shared_with_writer.remove(name);
+                self.shared_locks_with_waiting_writer.remove(name);
             }
         }
     }
 
     #[cfg(any(test, feature = "models"))]
     pub(super) fn is_empty(&self) -> bool {
-        self.exclusive_counts.is_empty() && self.shared_with_writer.is_empty()
+        self.exclusive_counts.is_empty() && self.shared_locks_with_waiting_writer.is_empty()
     }
 }

@@ -58,7 +58,7 @@ pub trait Keyspace {
     fn sharers(&mut self, lock: Lock<'_>, limit: usize, now: UnixMillis) -> Option<Vec<OwnerBuf>>;
 
     /// Stores a grant to `owner`. A quorum node also uses this to change the token of an existing hold.
-    fn grant(
+    fn store_grant(
         &mut self,
         lock: Lock<'_>,
         owner: Owner<'_>,
@@ -74,7 +74,7 @@ pub trait Keyspace {
     fn set_hash_count(&mut self, lock: Lock<'_>, owner: Owner<'_>, holds: u64);
 
     /// Sets the deadline of `owner`'s lease.
-    fn renew(&mut self, lock: Lock<'_>, owner: Owner<'_>, deadline: Deadline);
+    fn set_lease_deadline(&mut self, lock: Lock<'_>, owner: Owner<'_>, deadline: Deadline);
 
     /// Removes `owner`'s share, and deletes the key if that was the last share.
     fn remove_share(&mut self, lock: Lock<'_>, owner: Owner<'_>);

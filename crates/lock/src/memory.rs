@@ -107,7 +107,7 @@ impl Keyspace for MemoryKeyspace {
                 deadline: row.deadline,
                 permits: row.permits,
                 has_same_request_id: requester.request_id.is_some()
-                    && row.request_id.as_ref().map(RequestIdBuf::as_request)
+                    && row.request_id.as_ref().map(RequestIdBuf::as_request_id)
                         == requester.request_id,
             }),
             permits_in_use: requester
@@ -143,7 +143,7 @@ impl Keyspace for MemoryKeyspace {
         }
     }
 
-    fn grant(
+    fn store_grant(
         &mut self,
         lock: Lock<'_>,
         owner: Owner<'_>,
@@ -180,7 +180,7 @@ impl Keyspace for MemoryKeyspace {
 
     fn set_hash_count(&mut self, _lock: Lock<'_>, _owner: Owner<'_>, _holds: u64) {}
 
-    fn renew(&mut self, lock: Lock<'_>, owner: Owner<'_>, until: Deadline) {
+    fn set_lease_deadline(&mut self, lock: Lock<'_>, owner: Owner<'_>, until: Deadline) {
         match self.get(lock) {
             Some(Value::Text(_, deadline)) => *deadline = Some(until),
             Some(Value::Shares(rows)) => rows

@@ -36,7 +36,7 @@ impl Permits {
 
     /// The steps that writing these permits adds to the cost of a grant or a renewal. See
     /// [`SLICE`](crate::engine::SLICE).
-    pub(crate) fn extra_steps(self) -> usize {
+    pub(crate) fn extra_work_steps(self) -> usize {
         usize::from(self.0) / PERMITS_PER_STEP
     }
 

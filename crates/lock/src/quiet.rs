@@ -36,14 +36,14 @@ pub struct QuietTime {
     until: Option<MonotonicMillis>,
     /// The length of a pause on grants whose countdown is waiting for [`start_countdown`](Self::start_countdown), or 0
     /// if there is no such pause.
-    suspended_ms: u64,
+    pending_countdown_ms: u64,
     /// The time of the last heartbeat, or `None` if stalls are ignored. Stalls are measured on the wall clock, because
     /// leases expire by that clock.
     last_heartbeat: Option<UnixMicros>,
     /// When the pause after the last stall ends.
     recovering_until: Option<MonotonicMillis>,
     /// Set while another primary may have replaced this one. It blocks grants until it is cleared, and
-    /// [`end`](Self::end) does not clear it.
+    /// [`cancel_countdown`](Self::cancel_countdown) does not clear it.
     pub doubt: Option<Doubt>,
 }
 
@@ -71,7 +71,7 @@ impl QuietTime {
 
     /// Whether the replicas have yet to confirm that they still follow this primary, or the server has stalled since
     /// the last heartbeat. The engine refuses renewals then.
-    pub fn is_unconfirmed(self, now: Now) -> bool {
+    pub fn is_primary_role_unconfirmed(self, now: Now) -> bool {
         self.doubt == Some(Doubt::Unconfirmed) || self.has_stalled(now)
     }
 
@@ -94,25 +94,28 @@ impl QuietTime {
     pub fn begin(&mut self, ms: u64, passed_ms: u64, now: MonotonicMillis) {
         let left = with_drift_margin(ms).saturating_sub(passed_ms);
         self.until = Some(MonotonicMillis(now.0.saturating_add(left)));
-        self.suspended_ms = 0;
+        self.pending_countdown_ms = 0;
     }
 
     /// Pauses grants for long enough that leases of up to `ms` milliseconds expire. The countdown starts only when
     /// [`start_countdown`](Self::start_countdown) is called, once this server has enough replicas. Until then the
     /// replicas may still follow the old primary, which could keep granting leases.
-    pub fn begin_suspended(&mut self, ms: u64) {
+    pub fn begin_with_pending_countdown(&mut self, ms: u64) {
         self.until = None;
-        self.suspended_ms = with_drift_margin(ms);
+        self.pending_countdown_ms = with_drift_margin(ms);
     }
 
     /// Whether grants are paused with a countdown that [`start_countdown`](Self::start_countdown) has yet to start.
-    pub fn is_suspended(self) -> bool {
-        self.suspended_ms > 0
+    pub fn is_countdown_pending(self) -> bool {
+        self.pending_countdown_ms > 0
     }
 
-    /// Starts the countdown of the pause that [`begin_suspended`](Self::begin_suspended) began.
+    /// Starts the countdown of the pause that [`begin_with_pending_countdown`](Self::begin_with_pending_countdown)
+    /// began.
     pub fn start_countdown(&mut self, now: MonotonicMillis) {
-        let end = now.0.saturating_add(mem::take(&mut self.suspended_ms));
+        let end = now
+            .0
+            .saturating_add(mem::take(&mut self.pending_countdown_ms));
         self.until = self.until.max(Some(MonotonicMillis(end)));
     }
 
@@ -135,7 +138,7 @@ impl QuietTime {
         let left = self
             .until
             .map_or(0, |until| until.0.saturating_sub(monotonic));
-        let left = left.max(self.suspended_ms);
+        let left = left.max(self.pending_countdown_ms);
         if self.has_stalled(now) {
             left.max(STALL_RECOVERY_MS)
         } else {
@@ -143,21 +146,22 @@ impl QuietTime {
         }
     }
 
-    /// Returns the time at which the pause on grants runs out. The caller should call [`end`](Self::end) then. Returns
-    /// `None` if there is no pause, or if its end depends on the replicas.
+    /// Returns the time at which the pause on grants runs out. The caller should call
+    /// [`cancel_countdown`](Self::cancel_countdown) then. Returns `None` if there is no pause, or if its end depends on
+    /// the replicas.
     pub fn until(self) -> Option<MonotonicMillis> {
         self.until.filter(|_| !self.is_open_ended())
     }
 
     /// Whether grants are paused until a time that still depends on the replicas, so that no timer can be set for it.
     pub fn is_open_ended(self) -> bool {
-        self.is_suspended() || self.doubt.is_some()
+        self.is_countdown_pending() || self.doubt.is_some()
     }
 
     /// Cancels the countdown of the pause on grants, even if it is suspended or has run out. Returns whether there was
     /// a countdown. Leaves `self.doubt` unchanged.
-    pub fn end(&mut self) -> bool {
-        let was_suspended = mem::take(&mut self.suspended_ms) > 0;
+    pub fn cancel_countdown(&mut self) -> bool {
+        let was_suspended = mem::take(&mut self.pending_countdown_ms) > 0;
         self.until.take().is_some() || was_suspended
     }
 }
@@ -255,7 +259,7 @@ mod tests {
         quiet.begin(100_000, 0, MonotonicMillis(2_000));
         quiet.heartbeat(true, now(20_000, 2_000));
         assert_eq!(quiet.left_ms(now(20_000, 2_000)), 101_002);
-        quiet.end();
+        quiet.cancel_countdown();
         quiet.heartbeat(false, now(20_000, 2_000));
         assert_eq!(quiet.left_ms(now(30_000, 12_000)), 0);
     }
@@ -270,8 +274,8 @@ mod tests {
         assert_eq!(quiet.left_ms(at(1_511)), 1);
         assert_eq!(quiet.left_ms(at(1_512)), 0);
         assert_eq!(quiet.until(), Some(MonotonicMillis(1_512)));
-        assert!(quiet.end());
-        assert!(!quiet.end());
+        assert!(quiet.cancel_countdown());
+        assert!(!quiet.cancel_countdown());
         quiet.begin(u64::MAX, 0, MonotonicMillis(2_000));
         assert!(quiet.left_ms(at(u64::MAX - 1)) > 0);
         for (passed_ms, left) in [(0, 1_012), (1_011, 1), (1_012, 0), (9_000, 0)] {
@@ -283,7 +287,7 @@ mod tests {
     #[test]
     fn a_suspended_quiet_time_counts_from_when_it_is_resumed() {
         let mut quiet = QuietTime::default();
-        quiet.begin_suspended(1_000);
+        quiet.begin_with_pending_countdown(1_000);
         assert_eq!(
             (quiet.left_ms(now(0, 90_000)), quiet.until()),
             (1_012, None)
@@ -291,16 +295,17 @@ mod tests {
         quiet.start_countdown(MonotonicMillis(90_000));
         assert_eq!(quiet.left_ms(now(0, 91_011)), 1);
         assert_eq!(quiet.left_ms(now(0, 91_012)), 0);
-        quiet.begin_suspended(1_000);
-        assert!(quiet.end());
+        quiet.begin_with_pending_countdown(1_000);
+        assert!(quiet.cancel_countdown());
         assert_eq!(quiet.left_ms(now(0, 91_012)), 0);
     }
 
-    /// The engine calls `end` at the time that `until` returns, which would also cancel a suspended countdown.
+    /// The engine calls `cancel_countdown` at the time that `until` returns, which would also cancel a suspended
+    /// countdown.
     #[test]
     fn until_is_none_while_the_end_of_the_pause_depends_on_the_replicas() {
         let mut quiet = QuietTime::default();
-        quiet.begin_suspended(60_000);
+        quiet.begin_with_pending_countdown(60_000);
         quiet.heartbeat(true, now(0, 0));
         quiet.heartbeat(true, now(3_000, 3_000));
         assert_eq!(quiet.until(), None);

@@ -95,7 +95,7 @@ impl<'a> RequestId<'a> {
 
     /// Parses a leading `<length>:<request>:`, and returns the id and the remaining bytes.
     pub(super) fn parse_prefix(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
-        let (len, rest) = parse_number(bytes)?;
+        let (len, rest) = parse_number_and_colon(bytes)?;
         let (request, rest) = rest.split_at_checked(usize::try_from(len).ok()?)?;
         Some((Self::new(request)?, rest.strip_prefix(b":")?))
     }
@@ -106,7 +106,7 @@ impl<'a> RequestId<'a> {
 pub struct RequestIdBuf(Box<[u8]>);
 
 impl RequestIdBuf {
-    pub fn as_request(&self) -> RequestId<'_> {
+    pub fn as_request_id(&self) -> RequestId<'_> {
         RequestId(&self.0)
     }
 }
@@ -130,7 +130,7 @@ pub struct Record<'a> {
 impl<'a> Record<'a> {
     /// Replaces the stored request id with a placeholder if it equals `id`. The placeholder shows that other holds may
     /// have ids, so that the replay cache still records the lock's release.
-    pub(crate) fn without_request(mut self, id: RequestId<'_>) -> Self {
+    pub(crate) fn with_request_id_masked(mut self, id: RequestId<'_>) -> Self {
         if self.request_id == Some(id) {
             self.request_id = Some(RequestId(b"redis-lock:undone"));
         }
@@ -143,8 +143,8 @@ impl<'a> Record<'a> {
             Some(rest) => (rest, false),
             None => (bytes.strip_prefix(MARKER_WITH_REQUEST)?, true),
         };
-        let (token, rest) = parse_number(rest)?;
-        let (holds, rest) = parse_number(rest)?;
+        let (token, rest) = parse_number_and_colon(rest)?;
+        let (holds, rest) = parse_number_and_colon(rest)?;
         if holds > MAX_HOLDS {
             return None;
         }
@@ -185,7 +185,7 @@ impl<'a> Record<'a> {
 }
 
 /// Parses a positive decimal without leading zeros, followed by a colon. Returns it and the remaining bytes.
-fn parse_number(bytes: &[u8]) -> Option<(u64, &[u8])> {
+fn parse_number_and_colon(bytes: &[u8]) -> Option<(u64, &[u8])> {
     let mut value = 0;
     for (index, byte) in bytes.iter().enumerate().take(MAX_DIGITS + 1) {
         match byte {

@@ -60,7 +60,7 @@ pub fn permit_members(token: Token, permits: Permits) -> impl DoubleEndedIterato
 }
 
 /// Whether this is a `p:` member.
-pub fn is_permit(member: &[u8]) -> bool {
+pub fn is_permit_member(member: &[u8]) -> bool {
     member.starts_with(PERMIT)
 }
 
@@ -128,29 +128,29 @@ fn encode_member(kind: &[u8], owner: Owner<'_>) -> Member {
 }
 
 /// Extracts the owner from an `o:` member. `None` for any other member.
-pub fn owner_of_holder(member: &[u8]) -> Option<Owner<'_>> {
+pub fn owner_of_holder_member(member: &[u8]) -> Option<Owner<'_>> {
     Owner::new(member.strip_prefix(HOLDER)?)
 }
 
 /// Extracts the owner from a `t:` member. `None` for any other member.
-pub fn owner_of_token(member: &[u8]) -> Option<Owner<'_>> {
+pub fn owner_of_token_member(member: &[u8]) -> Option<Owner<'_>> {
     Owner::new(member.strip_prefix(TOKEN)?)
 }
 
 /// Extracts the request id from an `r:` member that belongs to `owner`.
 pub fn request_id_of<'m>(member: &'m [u8], owner: Owner<'_>) -> Option<RequestId<'m>> {
-    parse_request(member)
+    parse_request_member(member)
         .filter(|(_, named)| *named == owner)
         .map(|(request, _)| request)
 }
 
 /// Extracts the owner from a `t:` or `r:` member. `None` for any other member.
-pub fn owner_of_grant(member: &[u8]) -> Option<Owner<'_>> {
-    owner_of_token(member).or_else(|| parse_request(member).map(|(_, owner)| owner))
+pub fn owner_of_grant_member(member: &[u8]) -> Option<Owner<'_>> {
+    owner_of_token_member(member).or_else(|| parse_request_member(member).map(|(_, owner)| owner))
 }
 
 /// Parses an `r:` member. `None` unless it has exactly the format that [`request_member`] writes.
-fn parse_request(member: &[u8]) -> Option<(RequestId<'_>, Owner<'_>)> {
+fn parse_request_member(member: &[u8]) -> Option<(RequestId<'_>, Owner<'_>)> {
     let (request, owner) = RequestId::parse_prefix(member.strip_prefix(REQUEST)?)?;
     Some((request, Owner::new(owner)?))
 }
@@ -228,7 +228,7 @@ mod tests {
         let id = RequestId::new(b"r:1").expect("in range");
         let member = request_member(id, owner(b"a:\0"));
         assert_eq!(request_id_of(&member, owner(b"a:\0")), Some(id));
-        assert_eq!(owner_of_grant(&member), Some(owner(b"a:\0")));
+        assert_eq!(owner_of_grant_member(&member), Some(owner(b"a:\0")));
         for other in [&b"\0"[..], b"a", b"1:a:\0", b"x", &member] {
             assert_eq!(
                 request_id_of(&member, owner(other)),
@@ -236,7 +236,7 @@ mod tests {
                 "{}",
                 other.escape_ascii()
             );
-            assert_ne!(owner_of_grant(&member), Some(owner(other)));
+            assert_ne!(owner_of_grant_member(&member), Some(owner(other)));
         }
         for member in [
             &b"r:"[..],
@@ -253,26 +253,36 @@ mod tests {
                 "{}",
                 member.escape_ascii()
             );
-            assert_ne!(owner_of_grant(member), Some(owner(b"a")));
+            assert_ne!(owner_of_grant_member(member), Some(owner(b"a")));
         }
     }
 
     #[test]
     fn owner_of_holder_and_owner_of_token_reject_other_members() {
-        assert_eq!(owner_of_holder(b"o:a"), Some(owner(b"a")));
-        assert_eq!(owner_of_token(b"t:a"), Some(owner(b"a")));
+        assert_eq!(owner_of_holder_member(b"o:a"), Some(owner(b"a")));
+        assert_eq!(owner_of_token_member(b"t:a"), Some(owner(b"a")));
         for member in [&b"lk1s"[..], b"", b"o:", b"a", b"r:1:1:a", b"t:a"] {
-            assert_eq!(owner_of_holder(member), None, "{}", member.escape_ascii());
+            assert_eq!(
+                owner_of_holder_member(member),
+                None,
+                "{}",
+                member.escape_ascii()
+            );
         }
         for member in [&b"lk1s"[..], b"", b"t:", b"a", b"r:1:1:a", b"o:a"] {
-            assert_eq!(owner_of_token(member), None, "{}", member.escape_ascii());
+            assert_eq!(
+                owner_of_token_member(member),
+                None,
+                "{}",
+                member.escape_ascii()
+            );
         }
     }
 
     #[test]
     fn owner_of_grant_parses_only_token_and_request_members() {
-        assert_eq!(owner_of_grant(b"t:a"), Some(owner(b"a")));
-        assert_eq!(owner_of_grant(b"r:3:r:1:a:\0"), Some(owner(b"a:\0")));
+        assert_eq!(owner_of_grant_member(b"t:a"), Some(owner(b"a")));
+        assert_eq!(owner_of_grant_member(b"r:3:r:1:a:\0"), Some(owner(b"a:\0")));
         for member in [
             &b"lk1s"[..],
             b"",
@@ -287,7 +297,12 @@ mod tests {
             b"r:-1:x:a",
             b"r:99999999999999999999:x:a",
         ] {
-            assert_eq!(owner_of_grant(member), None, "{}", member.escape_ascii());
+            assert_eq!(
+                owner_of_grant_member(member),
+                None,
+                "{}",
+                member.escape_ascii()
+            );
         }
     }
 
@@ -363,8 +378,8 @@ mod tests {
                     prop_assert_ne!(one, other);
                 }
             }
-            prop_assert_eq!(owner_of_grant(&members[1]), Some(owner(&a)));
-            prop_assert_eq!(owner_of_grant(&members[2]), Some(owner(&a)));
+            prop_assert_eq!(owner_of_grant_member(&members[1]), Some(owner(&a)));
+            prop_assert_eq!(owner_of_grant_member(&members[2]), Some(owner(&a)));
             let same = request_member(request_id(&id_a), owner(&a)) == request_member(request_id(&id_b), owner(&b));
             prop_assert_eq!(same, (id_a, a) == (id_b, b));
         }

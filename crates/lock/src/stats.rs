@@ -9,7 +9,7 @@ const LONGEST_WAIT_MS: u64 = 24 * 60 * 60 * 1_000;
 #[derive(Debug, Default)]
 pub struct Stats {
     /// Locks granted without waiting.
-    pub grants: u64,
+    pub immediate_grants: u64,
     /// Re-entries of a lock by its holder. Those granted as part of a hand-over are not counted.
     pub reentries: u64,
     /// Retries of an acquire that was already granted, or of a release that was already processed.
@@ -31,7 +31,7 @@ pub struct Stats {
     /// Locks granted to a waiter, for example after a release or an expiry.
     pub handovers: u64,
     /// Locks granted to a waiter after the previous lease expired.
-    pub expiries: u64,
+    pub handovers_after_expiry: u64,
     /// Waits that timed out, including `QUEUE` requests that were not retried in time.
     pub timeouts: u64,
     /// Requests refused because they would have closed a cycle of waits.
@@ -39,7 +39,7 @@ pub struct Stats {
     /// Requests refused with `QUEUEFULL`, because a limit on waiters was reached.
     pub queue_full: u64,
     /// Locks granted to a blocked client that disconnected without learning of the grant.
-    pub undelivered: u64,
+    pub undelivered_grants: u64,
     /// Leases renewed by the watchdog.
     pub watchdog_renewals: u64,
     /// `LOCK.GUARD` calls whose token held the lock.
@@ -53,7 +53,7 @@ pub struct Stats {
     /// `WATCHDOG` leases that the watchdog found gone, or could not renew in time.
     pub lost_watches: u64,
     /// Locks written by this module that the server evicted to free memory. Always 0 on Redis 7.0.
-    pub evicted: u64,
+    pub evicted_locks: u64,
     /// The highest number of waiters recorded so far, for `lock_waiters_peak` in `INFO`.
     pub waiters_peak: usize,
     /// How long waiters were queued before they got their lock.

@@ -25,7 +25,7 @@ use std::hash::BuildHasher;
 pub struct QueueRank {
     /// The waiter's arrival number, by which the queue is ordered.
     pub(crate) arrival_number: u64,
-    pub(crate) since: MonotonicMillis,
+    pub(crate) queued_at: MonotonicMillis,
 }
 
 /// Identifies a `QUEUE` request by a hash of its lock, owner and request id. A collision could change the order of a

@@ -9,16 +9,16 @@ pub struct Wakeup {
     /// Whether the timer must fire immediately.
     pub at_once: bool,
     /// When to next check whether the lease of a contended lock has expired, on the wall clock.
-    pub expiry: Option<UnixMicros>,
+    pub wall_deadline: Option<UnixMicros>,
     /// The earliest deadline on the monotonic clock.
-    pub monotonic: Option<MonotonicMicros>,
+    pub monotonic_deadline: Option<MonotonicMicros>,
 }
 
 impl Wakeup {
     /// Adds a monotonic deadline, keeping whichever is earlier.
     #[must_use]
     pub fn with_deadline(mut self, monotonic: Option<MonotonicMicros>) -> Self {
-        self.monotonic = match (self.monotonic, monotonic) {
+        self.monotonic_deadline = match (self.monotonic_deadline, monotonic) {
             (Some(first), Some(other)) => Some(first.min(other)),
             (first, other) => first.or(other),
         };

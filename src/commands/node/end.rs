@@ -25,13 +25,13 @@ pub(crate) fn run(
     let options = Options::parse(&mut args, &[Word::Token])?;
 
     let mut part = NodeLock::open(ctx, module, key);
-    let of_share = part.request_of_share(owner);
+    let of_share = part.request_id_of_share(owner);
     let holder = Holder {
         owner,
         token: options.token,
-        of_share: of_share.as_ref().map(RequestIdBuf::as_request),
+        of_share: of_share.as_ref().map(RequestIdBuf::as_request_id),
     };
-    let decision = part.decide(Requester::of(owner), |node, found, _| {
+    let decision = part.decide_and_notify(Requester::for_owner(owner), |node, found, _| {
         node.end(found, &holder)
     })?;
     let missed = match decision {

@@ -46,15 +46,16 @@ pub(crate) fn run_with_missing_reply(
     check_quorum_ttl(module, ttl)?;
 
     let mut part = NodeLock::open(ctx, module, key);
-    let of_share = part.request_of_share(owner);
+    let of_share = part.request_id_of_share(owner);
     let holder = Holder {
         owner,
         token: options.token,
-        of_share: of_share.as_ref().map(RequestIdBuf::as_request),
+        of_share: of_share.as_ref().map(RequestIdBuf::as_request_id),
     };
-    let (decision, is_shared) = part.decide(Requester::of(owner), |node, found, _| {
-        (node.extend(found, &holder, ttl), found.state.is_shared())
-    })?;
+    let (decision, is_shared) = part
+        .decide_and_notify(Requester::for_owner(owner), |node, found, _| {
+            (node.extend(found, &holder, ttl), found.state.is_shared())
+        })?;
     let missed = match decision {
         Extended::Until(token, attempt, deadline) => {
             part.module.engine.stats.renewals += 1;

@@ -45,24 +45,28 @@ impl<'c, 'm> NodeLock<'c, 'm> {
     }
 
     /// The request id stored for `owner` in a shared lock, if any.
-    pub(super) fn request_of_share(&mut self, owner: Owner<'_>) -> Option<RequestIdBuf> {
+    pub(super) fn request_id_of_share(&mut self, owner: Owner<'_>) -> Option<RequestIdBuf> {
         self.keys.request_id_of_share(self.lock, owner)
     }
 
     /// Reads the lock's state, and calls `decide` with it. Then notifies the coordinators whose waiting requests may
     /// now get the lock.
-    pub(super) fn decide<R>(
+    pub(super) fn decide_and_notify<R>(
         &mut self,
         requester: Requester<'_>,
         decide: impl FnOnce(&mut Node, &Found<'_>, &mut TokenGenerator) -> R,
     ) -> Result<R, Error> {
         let (lock, now) = (self.lock, self.now);
         let state = self.keys.state(lock, requester, now.wall.as_millis())?;
-        let Locks { engine, node, .. } = &mut *self.module;
-        observe_stored_token(&mut engine.fence, &state, now);
+        let Locks {
+            engine,
+            quorum_node: node,
+            ..
+        } = &mut *self.module;
+        observe_stored_token(&mut engine.token_generator, &state, now);
         if let Some(token) = state.highest_token() {
             // A restart erases the in-memory record of voted tokens. Restore it from the stored lock.
-            engine.fence.record_vote(lock, token, now.wall);
+            engine.token_generator.record_vote(lock, token, now.wall);
         }
         let found = Found {
             lock,
@@ -70,10 +74,10 @@ impl<'c, 'm> NodeLock<'c, 'm> {
             is_queued: engine.waits.waiter_count(lock) > 0,
             now,
         };
-        let decision = decide(node, &found, &mut engine.fence);
+        let decision = decide(node, &found, &mut engine.token_generator);
         let peak = &mut engine.stats.waiters_peak;
         *peak = (*peak).max(engine.waits.len() + node.waiters());
-        self.module.publish_notifications(self.ctx);
+        self.module.notify_quorum_coordinators(self.ctx);
         Ok(decision)
     }
 
@@ -103,7 +107,7 @@ impl<'c, 'm> NodeLock<'c, 'm> {
     pub(super) fn renew(&mut self, owner: Owner<'_>, token: Token, deadline: Option<Deadline>) {
         let (engine, keys) = (&mut self.module.engine, &mut self.keys);
         if let Some(deadline) = deadline {
-            keys.renew(self.lock, owner, deadline);
+            keys.set_lease_deadline(self.lock, owner, deadline);
         }
         keys.emit_event(self.lock, LockEvent::Renewed);
         engine.on_lease_changed(keys, self.lock, Some(token), deadline, self.now);
@@ -120,7 +124,8 @@ impl<'c, 'm> NodeLock<'c, 'm> {
         let token = match decision {
             Voted::Granted(token, write) => {
                 self.module.engine.stats.votes += 1;
-                self.keys.grant(self.lock, owner, request, token, &write);
+                self.keys
+                    .store_grant(self.lock, owner, request, token, &write);
                 self.keys.emit_event(self.lock, LockEvent::Acquired);
                 token
             }
@@ -129,7 +134,8 @@ impl<'c, 'm> NodeLock<'c, 'm> {
                 token
             }
             Voted::Settled(token, write) => {
-                self.keys.grant(self.lock, owner, request, token, &write);
+                self.keys
+                    .store_grant(self.lock, owner, request, token, &write);
                 self.renew(owner, token, None);
                 token
             }
@@ -167,11 +173,12 @@ pub(in crate::commands) fn free_released_quorum_lock(
     now: Now,
 ) {
     if lock.db == DB
-        && module.node.remembers(lock)
-        && let Ok(LockState::Free) = keys.state(lock, Requester::of(owner), now.wall.as_millis())
+        && module.quorum_node.remembers(lock)
+        && let Ok(LockState::Free) =
+            keys.state(lock, Requester::for_owner(owner), now.wall.as_millis())
     {
-        module.node.key_deleted(lock, now);
-        module.publish_notifications(ctx);
+        module.quorum_node.key_deleted(lock, now);
+        module.notify_quorum_coordinators(ctx);
     }
 }
 

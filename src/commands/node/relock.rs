@@ -41,8 +41,9 @@ pub(crate) fn run_with_window(
 
     let mut part = NodeLock::open(ctx, module, key);
     let window = window(at, within, part.now);
-    let decision = part.decide(ballot.as_acquire().requester(), |node, found, fence| {
-        node.relock(found, &ballot, token, window, fence)
-    })?;
+    let decision = part
+        .decide_and_notify(ballot.as_acquire().requester(), |node, found, fence| {
+            node.relock(found, &ballot, token, window, fence)
+        })?;
     part.apply_vote(&ballot, decision)
 }

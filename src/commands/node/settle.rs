@@ -25,8 +25,9 @@ pub(crate) fn run(
     let ballot = Ballot::new(owner, ttl, attempt, options.shared.is_some());
 
     let mut part = NodeLock::open(ctx, module, key);
-    let decision = part.decide(ballot.as_acquire().requester(), |node, found, fence| {
-        node.settle(found, &ballot, (from, to), fence)
-    })?;
+    let decision = part
+        .decide_and_notify(ballot.as_acquire().requester(), |node, found, fence| {
+            node.settle(found, &ballot, (from, to), fence)
+        })?;
     part.apply_vote(&ballot, decision)
 }

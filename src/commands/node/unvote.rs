@@ -25,10 +25,10 @@ pub(crate) fn run(
     let id = attempt.id();
     let requester = Requester {
         request_id: id.as_request(),
-        ..Requester::of(owner)
+        ..Requester::for_owner(owner)
     };
     let mut part = NodeLock::open(ctx, module, key);
-    let decision = part.decide(requester, |node, found, _| {
+    let decision = part.decide_and_notify(requester, |node, found, _| {
         node.unvote(found, owner, attempt, waiter.as_ref())
     })?;
     Ok(match decision {

@@ -8,7 +8,7 @@ use module_api::Reply;
 
 /// The number of requests that wait for a lock, either directly on this server or through a quorum coordinator.
 pub(in crate::commands) fn waiter_count(module: &Locks, lock: Lock<'_>) -> usize {
-    let of_quorum = (lock.db == DB).then(|| module.node.waiting_for(lock.key));
+    let of_quorum = (lock.db == DB).then(|| module.quorum_node.waiting_for(lock.key));
     module.engine.waits.waiter_count(lock) + of_quorum.unwrap_or(0)
 }
 
@@ -19,7 +19,7 @@ pub(in crate::commands) fn queue_lines<'m>(
     lock: Lock<'m>,
 ) -> impl Iterator<Item = Reply> + 'm {
     let now = wall_clock().as_millis();
-    let queue = (lock.db == DB).then(|| module.node.queue_of(lock.key));
+    let queue = (lock.db == DB).then(|| module.quorum_node.queue_of(lock.key));
     queue.into_iter().flatten().map(move |request| {
         let mode = if request.is_shared {
             "shared"

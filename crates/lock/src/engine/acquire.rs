@@ -1,7 +1,7 @@
 //! Acquiring one or several locks.
 
 use super::waiting::{LockSnapshot, QueueAdmission};
-use super::{Caller, Engine, Outcome, Request, SLICE, Wait, observe_stored_token};
+use super::{AcquireOutcome, Caller, Engine, Request, SLICE, Wait, observe_stored_token};
 use crate::fence::Token;
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::name::Lock;
@@ -20,7 +20,7 @@ impl<C: Client> Engine<C> {
         request: &Request<'_>,
         now: Now,
         caller: &impl Caller<Client = C>,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<AcquireOutcome, Refusal> {
         let mut asked = request.acquire;
         let owner = asked.owner;
         let monotonic = now.monotonic.as_millis();
@@ -33,31 +33,39 @@ impl<C: Client> Engine<C> {
         }
         self.run_pending_hand_overs(keys, lock, now);
         self.check_not_migrated(keys, &[lock])?;
-        asked.earlier_token = self.earlier_grant(lock, &asked)?;
+        asked.earlier_token = self.find_earlier_token(lock, &asked)?;
         let state = keys.state(lock, asked.requester(), now.wall.as_millis())?;
-        observe_stored_token(&mut self.fence, &state, now);
+        observe_stored_token(&mut self.token_generator, &state, now);
         if request.reentry_token.is_some()
             && !state
                 .hold_of(owner)
                 .is_some_and(|own| own.matches_token(request.reentry_token))
         {
             self.stats.refusals += 1;
-            return Ok(Outcome::Busy);
+            return Ok(AcquireOutcome::Busy);
         }
         let rank = match (request.wait, asked.request_id) {
-            (Wait::Queue { .. }, Some(id)) => self.unclaimed.take_rank(lock, owner, id, monotonic),
+            (Wait::Queue { .. }, Some(id)) => {
+                self.unclaimed_grants.take_rank(lock, owner, id, monotonic)
+            }
             _ => None,
         };
         // The queue is checked only to keep this request from overtaking waiters. An exclusively held lock cannot get a
         // new holder anyway, so skip the lookup in that case.
         let is_exclusive = matches!(state, LockState::Exclusive(_));
         let is_queued = !is_exclusive && self.waits.has_waiter_ahead(lock, rank);
-        let mut decision = rules::acquire(&state, &asked, is_queued, now.wall, &mut self.fence);
+        let mut decision = rules::acquire(
+            &state,
+            &asked,
+            is_queued,
+            now.wall,
+            &mut self.token_generator,
+        );
         if request.is_out_of_memory && (rank.is_none() || asked.mode.permits().are_several()) {
             decision = self.decide_when_out_of_memory(lock, request, decision)?;
         }
         if request.wants_watchdog {
-            self.check_watched_hold(lock, &asked, &decision, caller)?;
+            self.check_watch_limits_for_hold(lock, &asked, &decision, caller)?;
         }
         let quiet_ms = self.quiet.left_ms(now);
         let token = match decision {
@@ -82,9 +90,10 @@ impl<C: Client> Engine<C> {
                 return self.enqueue(keys, &[(lock, found)], request, arrival, now, caller);
             }
             AcquireDecision::Granted(token, write) => {
-                self.stats.grants += 1;
-                self.fence.record_grant(lock, token, now.wall);
-                keys.grant(lock, owner, asked.request_id, token, &write);
+                self.stats.immediate_grants += 1;
+                self.token_generator
+                    .raise_highest_of_lock(lock, token, now.wall);
+                keys.store_grant(lock, owner, asked.request_id, token, &write);
                 keys.emit_event(lock, LockEvent::Acquired);
                 // If `rank` is set, the request got back its earlier queue position, so other waiters may still be
                 // queued behind it. Schedule a recheck, so that their queue records the new holder.
@@ -103,8 +112,8 @@ impl<C: Client> Engine<C> {
                 token
             }
             AcquireDecision::Busy => {
-                if self.refuse_if_not_waiting(request, caller) {
-                    return Ok(Outcome::Busy);
+                if self.refuse_if_cannot_wait(request, caller) {
+                    return Ok(AcquireOutcome::Busy);
                 }
                 let arrival = QueueAdmission {
                     former_rank: rank,
@@ -123,7 +132,7 @@ impl<C: Client> Engine<C> {
             let lease = (asked.ttl, asked.mode.permits());
             self.start_watch(lock, owner, token, lease, now, caller);
         }
-        Ok(Outcome::Granted(token))
+        Ok(AcquireOutcome::Granted(token))
     }
 
     /// Runs the checks that do not depend on the lock's state: the TTL must be within `lock.max-ttl`, and the replicas
@@ -141,7 +150,7 @@ impl<C: Client> Engine<C> {
     }
 
     /// Checks the `WATCHDOG` limits that depend on which hold the request gets.
-    fn check_watched_hold(
+    fn check_watch_limits_for_hold(
         &mut self,
         lock: Lock<'_>,
         asked: &Acquire<'_>,
@@ -156,14 +165,15 @@ impl<C: Client> Engine<C> {
             _ => return Ok(()),
         };
         if asked.mode.is_shared() {
-            self.check_watched_share(lock, held, asked.ttl, asked.mode.permits(), caller)?;
+            self.check_share_renewal_rate(lock, held, asked.ttl, asked.mode.permits(), caller)?;
         }
         held.map_or(Ok(()), |token| {
-            self.watches.check_watchers(lock, token, caller.client_id())
+            self.watches
+                .check_watcher_limit(lock, token, caller.client_id())
         })
     }
 
-    /// Remembers the token of a request that has an id, for [`earlier_grant`](Self::earlier_grant).
+    /// Remembers the token of a request that has an id, for [`find_earlier_token`](Self::find_earlier_token).
     fn remember_grant(
         &mut self,
         lock: Lock<'_>,
@@ -180,7 +190,11 @@ impl<C: Client> Engine<C> {
 
     /// Looks up the request's id among recent acquires. Returns the token if the original request was granted, or fails
     /// with `ENDED` if it has been released or withdrawn.
-    fn earlier_grant(&self, lock: Lock<'_>, asked: &Acquire<'_>) -> Result<Option<Token>, Refusal> {
+    fn find_earlier_token(
+        &self,
+        lock: Lock<'_>,
+        asked: &Acquire<'_>,
+    ) -> Result<Option<Token>, Refusal> {
         match asked
             .request_id
             .and_then(|id| self.replays.find_acquire(lock, asked.owner, id))
@@ -223,7 +237,7 @@ impl<C: Client> Engine<C> {
         request: &Request<'_>,
         now: Now,
         caller: &impl Caller<Client = C>,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<AcquireOutcome, Refusal> {
         let asked = &request.acquire;
         self.check_ttl_and_replicas(request, now)?;
         if request.wants_watchdog {
@@ -238,7 +252,7 @@ impl<C: Client> Engine<C> {
         let mut are_free = true;
         for lock in locks {
             let state = keys.state(*lock, asked.requester(), now.wall.as_millis())?;
-            observe_stored_token(&mut self.fence, &state, now);
+            observe_stored_token(&mut self.token_generator, &state, now);
             are_free &= state == LockState::Free && self.waits.waiter_count(*lock) == 0;
             found.push((*lock, LockSnapshot::new(&state, asked.owner)));
         }
@@ -247,8 +261,8 @@ impl<C: Client> Engine<C> {
             return Err(Refusal::Quiet(quiet_ms));
         }
         if !are_free || quiet_ms > 0 {
-            if self.refuse_if_not_waiting(request, caller) {
-                return Ok(Outcome::Busy);
+            if self.refuse_if_cannot_wait(request, caller) {
+                return Ok(AcquireOutcome::Busy);
             }
             return self.enqueue(
                 keys,
@@ -260,18 +274,22 @@ impl<C: Client> Engine<C> {
             );
         }
         // All keys get the same token and record.
-        let token = self.fence.mint(now.wall).ok_or(Refusal::NoTokenLeft)?;
+        let token = self
+            .token_generator
+            .mint(now.wall)
+            .ok_or(Refusal::NoTokenLeft)?;
         let write = rules::grant_with_token(token, asked, now.wall);
         for lock in locks {
-            self.stats.grants += 1;
-            self.fence.record_grant(*lock, token, now.wall);
-            keys.grant(*lock, asked.owner, None, token, &write);
+            self.stats.immediate_grants += 1;
+            self.token_generator
+                .raise_highest_of_lock(*lock, token, now.wall);
+            keys.store_grant(*lock, asked.owner, None, token, &write);
             keys.emit_event(*lock, LockEvent::Acquired);
             if request.wants_watchdog {
                 let lease = (asked.ttl, asked.mode.permits());
                 self.start_watch(*lock, asked.owner, token, lease, now, caller);
             }
         }
-        Ok(Outcome::Granted(token))
+        Ok(AcquireOutcome::Granted(token))
     }
 }

@@ -44,7 +44,7 @@ impl<C: Client> Engine<C> {
             .wait_times
             .record(monotonic.0.saturating_sub(waiter.since.0));
         if let Some(id) = &waiter.request_id {
-            let request = RequestKey::Acquire(id.as_request());
+            let request = RequestKey::Acquire(id.as_request_id());
             for lock in &granted.locks {
                 let (lock, owner) = (lock.as_lock(), waiter.owner.as_owner());
                 self.replays.remember(
@@ -69,7 +69,7 @@ impl<C: Client> Engine<C> {
             WaitState::Queued(kept) => Some((kept.keep_ms, granted.rank)),
         };
         if let Some(client) = waiter.wait_state.into_client() {
-            self.in_flight.add();
+            self.in_flight_grants.add();
             client.reply(WaitResult::Granted(Grant {
                 owner: waiter.owner,
                 token,
@@ -93,22 +93,24 @@ impl<C: Client> Engine<C> {
         now: Now,
     ) {
         let (waiter, monotonic) = (&granted.waiter, now.monotonic.as_millis());
-        let (Some(kept), Some(id)) = (waiter.wait_state.between_retries(), &waiter.request_id)
-        else {
+        let (Some(kept), Some(id)) = (
+            waiter.wait_state.kept_place_between_retries(),
+            &waiter.request_id,
+        ) else {
             return;
         };
         let place = UnclaimedRequest {
             lock: passed.name.as_lock(),
             owner: waiter.owner.as_owner(),
-            request_id: id.as_request(),
+            request_id: id.as_request_id(),
             rank: granted.rank,
             keep_ms: kept.expires_at.0.saturating_sub(monotonic.0),
         };
         let ttl = waiter.as_acquire_granted_at(monotonic, self.max_ttl).ttl;
-        if let Some(channel) = waiter.announcement_channel() {
+        if let Some(channel) = waiter.usable_grant_channel() {
             let span_ms = monotonic.0.saturating_sub(waiter.since.0) + ttl.millis();
             let message = announcements::format_grant_message(place.request_id, token, span_ms);
-            self.announcements
+            self.grant_messages
                 .publish_or_buffer(keys, channel, message, now.monotonic);
             self.record_unclaimed_grant(&place, token, ttl, None, monotonic);
         } else {
@@ -136,7 +138,7 @@ impl<C: Client> Engine<C> {
             return;
         }
         let id = || {
-            self.unclaimed
+            self.unclaimed_grants
                 .request_hash(place.lock, place.owner, place.request_id)
         };
         let grant = UnclaimedGrant {
@@ -144,7 +146,7 @@ impl<C: Client> Engine<C> {
             claim_by: MonotonicMillis(now.0.saturating_add(place.keep_ms)),
             saved_rank: is_capped.then(|| (id(), place.rank)),
         };
-        self.unclaimed.insert(token, grant, now);
+        self.unclaimed_grants.insert(token, grant, now);
     }
 
     /// Undoes grants whose client disconnected before the reply, until the step budget `self.steps_left` runs out.
@@ -161,13 +163,14 @@ impl<C: Client> Engine<C> {
     ) {
         let is_due = |hold: &UndeliveredHold| of.is_none_or(|lock| hold.lock.as_lock() == lock);
         while self.steps_left > 0
-            && let Some(index) = self.undelivered.iter().rposition(is_due)
+            && let Some(index) = self.undelivered_holds.iter().rposition(is_due)
         {
-            let hold = self.undelivered.remove(index);
+            let hold = self.undelivered_holds.remove(index);
             self.steps_left -= 1;
-            self.stats.undelivered += 1;
+            self.stats.undelivered_grants += 1;
             let (lock, owner) = (hold.lock.as_lock(), hold.owner.as_owner());
-            let Ok(state) = keys.state(lock, Requester::of(owner), now.wall.as_millis()) else {
+            let Ok(state) = keys.state(lock, Requester::for_owner(owner), now.wall.as_millis())
+            else {
                 continue;
             };
             self.charge_steps_for(state.own_permits());
@@ -179,9 +182,9 @@ impl<C: Client> Engine<C> {
                     && let RenewDecision::Until(_, deadline) =
                         renew(&state, owner, token, keep, now.wall)
                 {
-                    keys.renew(lock, owner, deadline);
+                    keys.set_lease_deadline(lock, owner, deadline);
                     self.on_lease_changed(keys, lock, token, Some(deadline), now);
-                    let request = id.as_request();
+                    let request = id.as_request_id();
                     let place = UnclaimedRequest {
                         lock,
                         owner,
@@ -205,11 +208,11 @@ impl<C: Client> Engine<C> {
                 if let (StateAfterRelease::Record(put), Some(id)) =
                     (&mut remainder, &hold.request_id)
                 {
-                    let id = id.as_request();
+                    let id = id.as_request_id();
                     self.replays
                         .forget_acquire(lock, owner, id, now.monotonic.as_millis());
-                    if let Some(value) =
-                        Record::parse(&put.value).map(|record| record.without_request(id).encode())
+                    if let Some(value) = Record::parse(&put.value)
+                        .map(|record| record.with_request_id_masked(id).encode())
                     {
                         put.value = value;
                     }
@@ -239,9 +242,9 @@ pub(super) fn refuse_waiter<C: Client>(
 /// Prompts a `QUEUE` waiter's client to retry, by publishing the request id on its `NOTIFY` channel. Does nothing if
 /// there is no channel, or if the client is blocked.
 pub(super) fn prompt_retry<C>(keys: &mut impl Keyspace, waiter: &Waiter<C>) {
-    if let Some(kept) = waiter.wait_state.between_retries()
+    if let Some(kept) = waiter.wait_state.kept_place_between_retries()
         && let (Some(channel), Some(id)) = (&kept.channel, &waiter.request_id)
     {
-        keys.publish(channel, id.as_request().bytes());
+        keys.publish(channel, id.as_request_id().bytes());
     }
 }

@@ -26,7 +26,7 @@ enum OfferOutcome {
 
 /// Refuses a waiter for several permits on a full server. Any other grant needs about as much memory as its waiter
 /// frees, but a queue of these could grow the lock far beyond `maxmemory`.
-fn check_memory<C>(
+fn check_memory_for_permits<C>(
     keys: &mut impl Keyspace,
     lock: Lock<'_>,
     waiter: &Waiter<C>,
@@ -43,18 +43,22 @@ impl<C: Client> Engine<C> {
     /// the waiters get that error.
     pub(super) fn offer_to_waiters(&mut self, keys: &mut impl Keyspace, name: &LockName, now: Now) {
         let lock = name.as_lock();
-        while self.has_eligible_head(keys, name, now) {
+        while self.advance_to_eligible_head(keys, name, now) {
             let Some(head) = self.waits.head(name) else {
                 return;
             };
             let offer = match keys.state(lock, head.requester(), now.wall.as_millis()) {
                 Ok(LockState::Free) => None,
                 Ok(state) => {
-                    super::observe_stored_token(&mut self.fence, &state, now);
-                    Some(
-                        self.waits
-                            .offer(name, &state, false, now, self.max_ttl, &mut self.fence),
-                    )
+                    super::observe_stored_token(&mut self.token_generator, &state, now);
+                    Some(self.waits.offer(
+                        name,
+                        &state,
+                        false,
+                        now,
+                        self.max_ttl,
+                        &mut self.token_generator,
+                    ))
                 }
                 Err(refusal) => Some(Err(refusal)),
             };
@@ -65,8 +69,14 @@ impl<C: Client> Engine<C> {
                     return Err(elsewhere);
                 }
                 let state = LockState::Free;
-                self.waits
-                    .offer(name, &state, false, now, self.max_ttl, &mut self.fence)
+                self.waits.offer(
+                    name,
+                    &state,
+                    false,
+                    now,
+                    self.max_ttl,
+                    &mut self.token_generator,
+                )
             });
             match self.apply_offer(keys, name, offer, now) {
                 OfferOutcome::GrantedShare | OfferOutcome::HeadRefused => {}
@@ -86,14 +96,14 @@ impl<C: Client> Engine<C> {
             return keys.delete(lock);
         };
         // There is no need to delete the key here, since the next holder's grant replaces the old record.
-        while self.has_eligible_head(keys, &name, now) {
+        while self.advance_to_eligible_head(keys, &name, now) {
             let offer = self.waits.offer(
                 &name,
                 &LockState::Free,
                 true,
                 now,
                 self.max_ttl,
-                &mut self.fence,
+                &mut self.token_generator,
             );
             match self.apply_offer(keys, &name, offer, now) {
                 OfferOutcome::NotGranted => break,
@@ -108,14 +118,19 @@ impl<C: Client> Engine<C> {
     }
 
     /// Whether the lock has a first waiter that may be offered the lock now. Removes waiters from the front of the
-    /// queue if they have expired or fail `check_waiter` or `check_memory`.
+    /// queue if they have expired or fail `check_waiter` or `check_memory_for_permits`.
     ///
     /// Hand-overs are postponed, and the result is false, in these cases:
     ///
     /// - Grants are paused (the quiet time). All queues are rechecked when the pause ends.
     /// - The work budget `self.steps_left` has run out. The timer then rechecks this lock.
     /// - The first waiter expects its grant by Pub/Sub, but its connection has closed (`is_orphan`).
-    fn has_eligible_head(&mut self, keys: &mut impl Keyspace, name: &LockName, now: Now) -> bool {
+    fn advance_to_eligible_head(
+        &mut self,
+        keys: &mut impl Keyspace,
+        name: &LockName,
+        now: Now,
+    ) -> bool {
         if self.quiet.left_ms(now) > 0 {
             return false;
         }
@@ -136,7 +151,8 @@ impl<C: Client> Engine<C> {
             }
             let lock = name.as_lock();
             let checked = self.check_waiter(keys, lock, head);
-            let Err(refusal) = checked.and_then(|()| check_memory(keys, lock, head)) else {
+            let Err(refusal) = checked.and_then(|()| check_memory_for_permits(keys, lock, head))
+            else {
                 return true;
             };
             if let Some(waiter) = self.waits.take_head(name) {
@@ -161,8 +177,8 @@ impl<C: Client> Engine<C> {
         // lock. A `QUEUE` request can outlive its connection, so if no client is blocked on it, its user must also be
         // enabled.
         let is_disabled =
-            waiter.wait_state.between_retries().is_some() && !keys.is_user_enabled(user);
-        if waiter.has_acl_user && (is_disabled || !keys.acl_allows(user, lock)) {
+            waiter.wait_state.kept_place_between_retries().is_some() && !keys.is_user_enabled(user);
+        if waiter.was_user_in_acl && (is_disabled || !keys.acl_allows(user, lock)) {
             return Err(Refusal::NotPermitted);
         }
         if waiter.wants_watchdog {
@@ -203,9 +219,12 @@ impl<C: Client> Engine<C> {
             Ok(Offer::NeedsOtherLocks(ticket)) => {
                 match self.are_other_locks_free(keys, ticket, name, now) {
                     Ok(true) => {
-                        let offer =
-                            self.waits
-                                .grant_all(ticket, now, self.max_ttl, &mut self.fence);
+                        let offer = self.waits.grant_multi_key_waiter(
+                            ticket,
+                            now,
+                            self.max_ttl,
+                            &mut self.token_generator,
+                        );
                         self.apply_offer(keys, name, offer, now)
                     }
                     Ok(false) => OfferOutcome::NotGranted,
@@ -250,7 +269,7 @@ impl<C: Client> Engine<C> {
             let Some(head) = self.waits.head(&name) else {
                 return Ok(false);
             };
-            if head.has_acl_user && !keys.acl_allows(head.user.name(), lock) {
+            if head.was_user_in_acl && !keys.acl_allows(head.user.name(), lock) {
                 return Err((name, Refusal::NotPermitted));
             }
             match keys.state(lock, head.requester(), wall) {
@@ -273,7 +292,7 @@ impl<C: Client> Engine<C> {
     fn hand_over(&mut self, keys: &mut impl Keyspace, hand_over: HandOver<C>, now: Now) {
         let token = hand_over.token;
         // Charge the work budget `self.steps_left` one step for each additional lock and each additional request. The
-        // step that `has_eligible_head` charged covers the first lock and the first request.
+        // step that `advance_to_eligible_head` charged covers the first lock and the first request.
         let more = hand_over.locks.len() + hand_over.waiters.len() - 2;
         self.steps_left = self.steps_left.saturating_sub(more);
         let monotonic = now.monotonic.as_millis();
@@ -285,11 +304,12 @@ impl<C: Client> Engine<C> {
                 self.stats.handovers += 1;
                 if let Some(holder) = &passed.expired_holder {
                     self.monitor.record_expiry(lock, holder, now);
-                    self.stats.expiries += 1;
+                    self.stats.handovers_after_expiry += 1;
                     keys.emit_event(lock, LockEvent::Expired);
                 }
-                self.fence.record_grant(lock, token, now.wall);
-                keys.grant(lock, asked.owner, asked.request_id, token, &passed.write);
+                self.token_generator
+                    .raise_highest_of_lock(lock, token, now.wall);
+                keys.store_grant(lock, asked.owner, asked.request_id, token, &passed.write);
                 keys.emit_event(lock, LockEvent::HandedOver);
             }
         }

@@ -20,9 +20,9 @@ mod timers;
 mod waiting;
 mod watching;
 
-pub use requests::{Caller, Outcome, RenewRequest, Request, Timeout, Wait};
+pub use requests::{AcquireOutcome, Caller, RenewRequest, Request, Timeout, Wait};
 
-use crate::announcements::Announcements;
+use crate::announcements::GrantMessageBuffer;
 use crate::deadlock::MAX_STEPS;
 use crate::delivery::{InFlightGrants, UndeliveredHold};
 use crate::fence::{Token, TokenGenerator};
@@ -50,7 +50,7 @@ pub const SLICE: usize = 32;
 #[derive(Debug)]
 pub struct Engine<C: Client> {
     /// The source of fencing tokens.
-    pub fence: TokenGenerator,
+    pub token_generator: TokenGenerator,
     /// All waiting requests, with a queue for each contended lock.
     pub waits: WaitTable<C>,
     /// `QUEUE` waiters left over from a demotion to replica. The timer notifies and removes them in small batches.
@@ -58,9 +58,9 @@ pub struct Engine<C: Client> {
     /// `WATCHDOG` leases, which the server renews while their connection is open.
     pub watches: WatchTable,
     /// The limits on waiters, which bound the memory that clients can use.
-    pub limits: WaitLimits,
+    pub wait_limits: WaitLimits,
     /// The step budget of a deadlock search. Only tests lower it.
-    pub(crate) max_search_steps: usize,
+    pub(crate) max_deadlock_search_steps: usize,
     /// The `lock.max-ttl` setting. It also determines how long grants are paused after a restart or failover.
     pub max_ttl: MaxTtl,
     /// The [quiet time](crate::quiet), which pauses new grants while this server may not know every held lock, as after
@@ -76,17 +76,17 @@ pub struct Engine<C: Client> {
     pub replays: ReplayCache,
     /// Grant messages for `QUEUE` waiters, buffered until the AOF is written. Otherwise a crash could lose a grant
     /// that its client already relies on.
-    pub announcements: Announcements,
+    pub grant_messages: GrantMessageBuffer,
     /// Tracks grants to `QUEUE` waiters until their clients retry to collect them. The retry uses this table to replace
     /// a [provisional lease](crate::unclaimed) with the requested TTL, or to get its queue position back if the lease
     /// has already expired. Grants that can need neither have no entry.
-    unclaimed: UnclaimedGrants,
+    unclaimed_grants: UnclaimedGrants,
     /// Tracks grants to blocked clients whose replies the server has not sent yet, to detect grants that reach no
     /// client.
-    in_flight: InFlightGrants,
+    in_flight_grants: InFlightGrants,
     /// Grants that reached no client. `undo_undelivered_grants` releases them, so that the lock does not stay unused
     /// for a whole lease. For a `QUEUE` request, it leaves the client time to retry instead.
-    undelivered: Vec<UndeliveredHold>,
+    undelivered_holds: Vec<UndeliveredHold>,
     /// How many more steps of work the current batch may do. Each batch starts with [`SLICE`] steps.
     steps_left: usize,
     /// Whether any waiter was redirected to another cluster node since the timer last ran. If so, a lock may have moved
@@ -98,23 +98,23 @@ pub struct Engine<C: Client> {
 impl<C: Client> Default for Engine<C> {
     fn default() -> Self {
         Self {
-            fence: TokenGenerator::default(),
+            token_generator: TokenGenerator::default(),
             waits: WaitTable::default(),
             demoted_waits: Vec::new(),
             watches: WatchTable::default(),
             // All limits are 0, so no request can wait until the settings are applied.
-            limits: WaitLimits::default(),
-            max_search_steps: MAX_STEPS,
+            wait_limits: WaitLimits::default(),
+            max_deadlock_search_steps: MAX_STEPS,
             max_ttl: MaxTtl::default(),
             quiet: QuietTime::default(),
             stats: Stats::default(),
             monitor: Monitor::default(),
             users: Users::default(),
             replays: ReplayCache::default(),
-            announcements: Announcements::default(),
-            unclaimed: UnclaimedGrants::default(),
-            in_flight: InFlightGrants::default(),
-            undelivered: Vec::new(),
+            grant_messages: GrantMessageBuffer::default(),
+            unclaimed_grants: UnclaimedGrants::default(),
+            in_flight_grants: InFlightGrants::default(),
+            undelivered_holds: Vec::new(),
             steps_left: 0,
             has_redirected_waiters: false,
         }
@@ -139,7 +139,7 @@ impl<C: Client> Engine<C> {
     ) {
         // Undo the undelivered grants of this lock only, since a command in a cluster cannot access other slots. The
         // timer handles those of other locks.
-        if !self.undelivered.is_empty() {
+        if !self.undelivered_holds.is_empty() {
             self.undo_undelivered_grants(keys, Some(lock), now);
         }
         // Skip the queue lookup if the lock is held exclusively, since it cannot be handed over then.
@@ -153,7 +153,7 @@ impl<C: Client> Engine<C> {
 
     /// Charges the work budget `self.steps_left` for writing a share's permits.
     fn charge_steps_for(&mut self, permits: Permits) {
-        self.steps_left = self.steps_left.saturating_sub(permits.extra_steps());
+        self.steps_left = self.steps_left.saturating_sub(permits.extra_work_steps());
     }
 
     /// Rejects a TTL above `lock.max-ttl`.
@@ -168,7 +168,7 @@ impl<C: Client> Engine<C> {
     /// Fails with `NOREPLICAS` while this primary is unsure whether its replicas still follow it. The engine must not
     /// extend a lease then, since a new primary could be waiting for this server's leases to expire.
     fn check_replicas_confirmed(&self, now: Now) -> Result<(), Refusal> {
-        if self.quiet.is_unconfirmed(now) {
+        if self.quiet.is_primary_role_unconfirmed(now) {
             Err(Refusal::Unconfirmed)
         } else {
             Ok(())
@@ -182,13 +182,13 @@ impl<C: Client> Engine<C> {
         locks: &[Lock<'_>],
         caller: &impl Caller<Client = C>,
     ) -> Result<(), Refusal> {
-        let user = caller.with_user(|name| self.users.get_or_insert(name));
+        let user = caller.with_user_name(|name| self.users.get_or_insert(name));
         self.watches
             .check_limits_for_locks(caller.client_id(), &user, ttl, locks)
     }
 
     /// Checks the caller's limit on renewals again, once it is known that the watch is for a share, and for which one.
-    fn check_watched_share(
+    fn check_share_renewal_rate(
         &mut self,
         lock: Lock<'_>,
         token: Option<Token>,
@@ -196,7 +196,7 @@ impl<C: Client> Engine<C> {
         permits: Permits,
         caller: &impl Caller<Client = C>,
     ) -> Result<(), Refusal> {
-        let user = caller.with_user(|name| self.users.get_or_insert(name));
+        let user = caller.with_user_name(|name| self.users.get_or_insert(name));
         self.watches
             .check_rate_for_share(caller.client_id(), &user, ttl, permits, lock, token)
     }
@@ -211,7 +211,7 @@ impl<C: Client> Engine<C> {
         now: Now,
         caller: &impl Caller<Client = C>,
     ) {
-        let user = caller.with_user(|name| self.users.get_or_insert(name));
+        let user = caller.with_user_name(|name| self.users.get_or_insert(name));
         let watch = Watch::new(owner.into(), token, ttl, permits, user);
         let monotonic = now.monotonic.as_millis();
         self.watches
@@ -227,7 +227,7 @@ fn check_key_types(
     now: Now,
 ) -> Result<(), Refusal> {
     for lock in locks {
-        keys.state(*lock, Requester::of(owner), now.wall.as_millis())?;
+        keys.state(*lock, Requester::for_owner(owner), now.wall.as_millis())?;
     }
     Ok(())
 }
@@ -236,6 +236,6 @@ fn check_key_types(
 /// generator ignores a token that is too far ahead of `now`.
 pub fn observe_stored_token(fence: &mut TokenGenerator, state: &LockState<'_>, now: Now) {
     if let Some(token) = state.highest_token() {
-        fence.observe(token, now.wall);
+        fence.raise_highest_if_plausible(token, now.wall);
     }
 }

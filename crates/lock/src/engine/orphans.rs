@@ -23,7 +23,7 @@ impl<C: Client> Engine<C> {
         if let Some(ticket) = self.find_queued_ticket(lock, asked)
             && let Some(waiter) = self.waits.waiter(ticket)
             && self.waits.is_orphan(waiter)
-            && let Some(channel) = waiter.wait_state.grant_channel().cloned()
+            && let Some(channel) = waiter.wait_state.opted_in_grant_channel().cloned()
         {
             self.waits.orphans.record_reconnect(channel, now);
             self.waits.move_to_client(ticket, caller.client_id());
@@ -33,7 +33,7 @@ impl<C: Client> Engine<C> {
 
     /// Handles one batch of `QUEUE` waiters whose connection has closed. Each is first prompted to retry, and may be
     /// dropped later if no retry arrives.
-    pub(super) fn check_orphans(&mut self, keys: &mut impl Keyspace, now: Now) {
+    pub(super) fn prompt_or_drop_orphans(&mut self, keys: &mut impl Keyspace, now: Now) {
         for _ in 0..SLICE {
             match self.waits.orphans.next_step(now.monotonic.as_millis()) {
                 Some(OrphanStep::Notify(ticket)) => {
@@ -50,7 +50,7 @@ impl<C: Client> Engine<C> {
 
     fn drop_orphan(&mut self, ticket: Ticket, now: Now) {
         if let Some(waiter) = self.waits.waiter(ticket)
-            && let Some(channel) = waiter.wait_state.grant_channel().cloned()
+            && let Some(channel) = waiter.wait_state.opted_in_grant_channel().cloned()
             && self
                 .waits
                 .orphans

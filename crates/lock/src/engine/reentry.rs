@@ -32,7 +32,7 @@ impl<C: Client> Engine<C> {
         now: Now,
     ) {
         self.stats.reentries += 1;
-        self.unclaimed.remove(token);
+        self.unclaimed_grants.remove(token);
         keys.put_record(lock, put);
         keys.emit_event(lock, LockEvent::Reentered);
         self.on_lease_changed(keys, lock, Some(token), put.deadline, now);
@@ -55,18 +55,18 @@ impl<C: Client> Engine<C> {
         let owner = asked.owner;
         self.stats.retries += 1;
         if let Some(id) = asked.request_id {
-            self.in_flight.record_retry(token, id);
+            self.in_flight_grants.record_retry(token, id);
         }
         // This reply tells the owner about its hold, so the grant must no longer be undone.
-        self.undelivered.retain(|hold| {
+        self.undelivered_holds.retain(|hold| {
             (hold.lock.as_lock(), hold.owner.as_owner(), hold.token) != (lock, owner, token)
         });
         let lease = rules::lease_deadline(asked.mode.is_shared(), asked.ttl, now.wall.as_millis());
         let is_first_claim = self
-            .unclaimed
+            .unclaimed_grants
             .claim(token, current, now.monotonic.as_millis());
         if is_first_claim || current.is_some_and(|current| lease > current) {
-            keys.renew(lock, owner, lease);
+            keys.set_lease_deadline(lock, owner, lease);
             self.on_lease_changed(keys, lock, Some(token), Some(lease), now);
         }
     }
@@ -102,7 +102,7 @@ impl<C: Client> Engine<C> {
                     .waits
                     .waiter(ticket)
                     .and_then(|it| it.request_id.as_ref())
-                && self.replays.find_acquire(lock, owner, id.as_request())
+                && self.replays.find_acquire(lock, owner, id.as_request_id())
                     == Some(RecordedResult::Acquire(token))
                 && let Some(waiter) = self.waits.leave(ticket)
             {
@@ -113,7 +113,7 @@ impl<C: Client> Engine<C> {
 
     /// Processes one batch of the re-entries and retries that were queued while grants were paused (the quiet time).
     /// Does nothing until that pause is over. Returns false if a request must wait because the server refuses writes.
-    pub(super) fn resume_deferred(&mut self, keys: &mut impl Keyspace, now: Now) -> bool {
+    pub(super) fn try_resume_deferred(&mut self, keys: &mut impl Keyspace, now: Now) -> bool {
         while self.steps_left > 0
             && let Some(&ticket) = self.waits.deferred.first()
             && self.quiet.left_ms(now) == 0
@@ -154,19 +154,20 @@ impl<C: Client> Engine<C> {
             return;
         };
         let current = state.hold_of(asked.owner).and_then(|own| own.deadline);
-        let decision = match rules::acquire(&state, &asked, true, now.wall, &mut self.fence) {
-            AcquireDecision::Reentered(token, put) => Ok((token, Some(put))),
-            AcquireDecision::Repeated(token, _) => Ok((token, None)),
-            AcquireDecision::PermitsMismatch(held) => Err(Refusal::PermitsMismatch(held)),
-            AcquireDecision::TooManyHolds => Err(Refusal::TooManyHolds),
-            _ => return,
-        };
+        let decision =
+            match rules::acquire(&state, &asked, true, now.wall, &mut self.token_generator) {
+                AcquireDecision::Reentered(token, put) => Ok((token, Some(put))),
+                AcquireDecision::Repeated(token, _) => Ok((token, None)),
+                AcquireDecision::PermitsMismatch(held) => Err(Refusal::PermitsMismatch(held)),
+                AcquireDecision::TooManyHolds => Err(Refusal::TooManyHolds),
+                _ => return,
+            };
         let Some(waiter) = self.waits.leave(ticket) else {
             return;
         };
         // If no client is blocked on the request, leave the grant to the client's next retry. If we added a hold now
         // and the client never came back, nobody would release that hold.
-        if waiter.wait_state.between_retries().is_some() {
+        if waiter.wait_state.kept_place_between_retries().is_some() {
             return prompt_retry(keys, &waiter);
         }
         let (token, receipt) = match self.check_waiter(keys, lock, &waiter).and(decision) {
@@ -177,7 +178,7 @@ impl<C: Client> Engine<C> {
             Ok((token, None)) => {
                 self.charge_steps_for(waiter.mode.permits());
                 self.restart_lease_for_retry(keys, lock, &waiter.as_acquire(), token, current, now);
-                (token, DeliveryReceipt::delivered())
+                (token, DeliveryReceipt::already_delivered())
             }
             Err(refusal) => return refuse_waiter(keys, waiter, refusal),
         };

@@ -58,8 +58,8 @@ impl<C: Client> Engine<C> {
             return Ok(done);
         }
         self.run_pending_hand_overs_in_slice(keys, lock, now);
-        let state = keys.state(lock, Requester::of(owner), now.wall.as_millis())?;
-        observe_stored_token(&mut self.fence, &state, now);
+        let state = keys.state(lock, Requester::for_owner(owner), now.wall.as_millis())?;
+        observe_stored_token(&mut self.token_generator, &state, now);
         let decision = rules::release(&state, owner, token);
         let done = match decision {
             ReleaseDecision::Ended(ended, remainder) => {
@@ -141,7 +141,7 @@ impl<C: Client> Engine<C> {
         now: Now,
     ) {
         if let Some(token) = token {
-            self.unclaimed.remove(token);
+            self.unclaimed_grants.remove(token);
         }
         match remainder {
             StateAfterRelease::Free => {

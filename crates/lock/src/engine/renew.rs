@@ -54,8 +54,12 @@ impl<C: Client> Engine<C> {
             self.check_watch_limits(lease.ttl, &[lock], caller)?;
         }
         self.run_pending_hand_overs_in_slice(keys, lock, now);
-        let state = keys.state(lock, Requester::of(lease.owner), now.wall.as_millis())?;
-        observe_stored_token(&mut self.fence, &state, now);
+        let state = keys.state(
+            lock,
+            Requester::for_owner(lease.owner),
+            now.wall.as_millis(),
+        )?;
+        observe_stored_token(&mut self.token_generator, &state, now);
         match rules::renew(&state, lease.owner, lease.token, lease.ttl, now.wall) {
             // A lock that other software wrote has no token. Refuse `WATCHDOG` for it, because the watchdog needs the
             // token to tell this hold from a later one of the same owner.
@@ -67,16 +71,22 @@ impl<C: Client> Engine<C> {
                 if let Some(token) = token.filter(|_| lease.wants_watchdog) {
                     if state.is_shared() {
                         permits = state.own_permits();
-                        self.check_watched_share(lock, Some(token), lease.ttl, permits, caller)?;
+                        self.check_share_renewal_rate(
+                            lock,
+                            Some(token),
+                            lease.ttl,
+                            permits,
+                            caller,
+                        )?;
                     }
                     self.watches
-                        .check_watchers(lock, token, caller.client_id())?;
+                        .check_watcher_limit(lock, token, caller.client_id())?;
                 }
                 self.stats.renewals += 1;
                 if let Some(token) = token {
-                    self.unclaimed.remove(token);
+                    self.unclaimed_grants.remove(token);
                 }
-                keys.renew(lock, lease.owner, deadline);
+                keys.set_lease_deadline(lock, lease.owner, deadline);
                 keys.emit_event(lock, LockEvent::Renewed);
                 self.on_lease_changed(keys, lock, token, Some(deadline), now);
                 if let Some(token) = token.filter(|_| lease.wants_watchdog) {

@@ -18,10 +18,10 @@ pub trait Caller {
     fn client_id(&self) -> ClientId;
 
     /// Calls `look` with the name of the client's ACL user.
-    fn with_user<R>(&self, look: impl FnOnce(&[u8]) -> R) -> R;
+    fn with_user_name<R>(&self, look: impl FnOnce(&[u8]) -> R) -> R;
 
     /// Whether the ACL lists `user`. Users that an authentication module creates are not listed.
-    fn is_in_acl(&self, user: &[u8]) -> bool;
+    fn is_user_in_acl(&self, user: &[u8]) -> bool;
 
     /// Whether the ACL channel patterns of `user` allow `channel`. Permission to run `PUBLISH` is not required.
     fn may_publish(&self, user: &[u8], channel: &[u8]) -> bool;
@@ -96,7 +96,7 @@ impl Request<'_> {
 
 /// The result of an acquire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum AcquireOutcome {
     Granted(Token),
     /// The request was neither granted nor queued. The lock is held, other requests are ahead in its queue, `TOKEN`
     /// matched no hold, or the request withdrew with `QUEUE 0`.

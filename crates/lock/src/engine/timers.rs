@@ -24,9 +24,9 @@ impl<C: Client> Engine<C> {
         Wakeup {
             at_once: waits.at_once
                 || may_resume
-                || self.announcements.has_persisted()
+                || self.grant_messages.has_persisted()
                 || self.watches.has_pending_cleanup()
-                || !self.undelivered.is_empty()
+                || !self.undelivered_holds.is_empty()
                 || !self.demoted_waits.is_empty(),
             ..wakeup
         }
@@ -36,7 +36,10 @@ impl<C: Client> Engine<C> {
     /// clock, which may lag behind `now`, so an immediate recheck could find the lock still held.
     pub fn has_due_work(&self, now: Now) -> bool {
         let wakeup = self.next_wakeup();
-        wakeup.at_once || wakeup.monotonic.is_some_and(|at| at <= now.monotonic)
+        wakeup.at_once
+            || wakeup
+                .monotonic_deadline
+                .is_some_and(|at| at <= now.monotonic)
     }
 
     /// Whether a watchdog renewal is due. The timer must handle it even while the server refuses writes, to schedule a
@@ -70,7 +73,7 @@ impl<C: Client> Engine<C> {
     /// Ends the quiet time. If there was one, schedules a recheck of all queues, so that their waiters get the free
     /// locks. Grants stay paused while a [`Doubt`] is set.
     pub fn end_quiet(&mut self) {
-        if self.quiet.end() {
+        if self.quiet.cancel_countdown() {
             self.waits.schedule_recheck_of_all();
         }
     }
@@ -91,10 +94,10 @@ impl<C: Client> Engine<C> {
         if self.quiet.until().is_some() && self.quiet.left_ms(now) == 0 {
             self.end_quiet();
         }
-        self.announcements
+        self.grant_messages
             .publish_persisted(keys, SLICE, now.monotonic);
         self.drop_demoted_waiters(keys);
-        self.check_orphans(keys, now);
+        self.prompt_or_drop_orphans(keys, now);
         let accepts_writes = self.offer_due_locks(keys, now);
         self.renew_watched(keys, now);
         accepts_writes
@@ -105,20 +108,23 @@ impl<C: Client> Engine<C> {
     /// writes.
     fn offer_due_locks(&mut self, keys: &mut impl Keyspace, now: Now) -> bool {
         self.steps_left = SLICE;
-        if let Some(hold) = self.undelivered.last() {
+        if let Some(hold) = self.undelivered_holds.last() {
             if !keys.accepts_writes(hold.lock.as_lock()) {
                 return false;
             }
             self.undo_undelivered_grants(keys, None, now);
         }
-        if !self.resume_deferred(keys, now) {
+        if !self.try_resume_deferred(keys, now) {
             return false;
         }
         // Take the list of due locks once, instead of looping until none is due. The server's cached clock may stand
         // still during this callback, so a key that has expired by our clock may still exist, and its lock would be due
         // again and again. The next timer run rechecks it.
         self.steps_left = SLICE;
-        let mut due = self.waits.take_due(now.wall.as_millis(), SLICE).into_iter();
+        let mut due = self
+            .waits
+            .take_due_rechecks(now.wall.as_millis(), SLICE)
+            .into_iter();
         while let Some(name) = due.next() {
             if !keys.accepts_writes(name.as_lock()) {
                 self.waits.schedule_recheck(name);

@@ -1,14 +1,14 @@
 //! Queues requests that cannot be granted immediately, and removes them again.
 
 use super::deliver::refuse_waiter;
-use super::{Caller, Engine, Outcome, Request, SLICE, Wait};
+use super::{AcquireOutcome, Caller, Engine, Request, SLICE, Wait};
 use crate::deadlock::{NewWaiter, describe_self_deadlock, find_cycle};
 use crate::delivery::{Grant, WaitResult};
 use crate::holders::CachedHolder;
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::lease::Deadline;
 use crate::name::{Lock, LockName, LockNames};
-use crate::queue::{Client, Obstacle, QueuedWait, Ticket, WaitState, Waiter};
+use crate::queue::{Client, KeptPlace, Obstacle, Ticket, WaitState, Waiter};
 use crate::quiet::QuietTime;
 use crate::record::{Owner, OwnerBuf, RequestIdBuf};
 use crate::refusal::Refusal;
@@ -20,8 +20,8 @@ use crate::users::User;
 use std::rc::Rc;
 use std::{iter, mem};
 
-/// The maximum number of expired entries that one clean-up removes from `Engine::unclaimed`. The limit is meant to keep
-/// a clean-up under a millisecond.
+/// The maximum number of expired entries that one clean-up removes from `Engine::unclaimed_grants`. The limit is meant
+/// to keep a clean-up under a millisecond.
 const EXPIRED_AT_ONCE: usize = 1_000;
 
 /// A snapshot of a lock's state, taken when a request arrives.
@@ -44,7 +44,10 @@ impl LockSnapshot {
 
 /// Picks the lock and holder that the slow log reports for a wait. That is the first of `locks` that has a known
 /// holder, or the first lock if none has. Returns `None` if `locks` is empty.
-fn find_obstacle(locks: &[LockName], found: &[(Lock<'_>, LockSnapshot)]) -> Option<Obstacle> {
+fn pick_slow_log_obstacle(
+    locks: &[LockName],
+    found: &[(Lock<'_>, LockSnapshot)],
+) -> Option<Obstacle> {
     let mut all = locks
         .iter()
         .zip(found.iter().map(|(_, found)| &found.holder));
@@ -53,7 +56,7 @@ fn find_obstacle(locks: &[LockName], found: &[(Lock<'_>, LockSnapshot)]) -> Opti
         .find(|(_, holder)| **holder != CachedHolder::Unknown);
     held.or_else(|| all.next()).map(|(lock, holder)| Obstacle {
         lock: lock.clone(),
-        holder: holder.owner().cloned(),
+        holder: holder.exclusive_owner().cloned(),
     })
 }
 
@@ -69,7 +72,7 @@ pub(super) struct QueueAdmission {
 
 impl<C: Client> Engine<C> {
     /// Returns whether to reply "busy" at once, without touching the queue. If so, increments `stats.refusals`.
-    pub(super) fn refuse_if_not_waiting(
+    pub(super) fn refuse_if_cannot_wait(
         &mut self,
         request: &Request<'_>,
         caller: &impl Caller<Client = C>,
@@ -89,12 +92,12 @@ impl<C: Client> Engine<C> {
         arrival: QueueAdmission,
         now: Now,
         caller: &impl Caller<Client = C>,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<AcquireOutcome, Refusal> {
         let asked = &request.acquire;
         let monotonic = now.monotonic.as_millis();
         if matches!(request.wait, Wait::LeaveQueue) {
             self.withdraw_waiter(found, asked, now);
-            return Ok(Outcome::Busy);
+            return Ok(AcquireOutcome::Busy);
         }
         let is_kept = matches!(request.wait, Wait::Queue { .. });
         let owner = OwnerBuf::from(asked.owner);
@@ -104,7 +107,7 @@ impl<C: Client> Engine<C> {
             .collect();
         if is_kept
             && let ([name], Some(id)) = (&*locks, asked.request_id)
-            && let Some(ticket) = self.waits.find(name, &owner, id)
+            && let Some(ticket) = self.waits.find_kept_place(name, &owner, id)
         {
             if !self.waits.is_abandoned(ticket, monotonic) {
                 return self.refresh_waiter(ticket, request, monotonic, caller);
@@ -114,10 +117,10 @@ impl<C: Client> Engine<C> {
                 self.monitor.record_wait_end(&waiter, None, now);
             }
         }
-        let Some(obstacle) = find_obstacle(&locks, found) else {
-            return Ok(Outcome::Busy);
+        let Some(obstacle) = pick_slow_log_obstacle(&locks, found) else {
+            return Ok(AcquireOutcome::Busy);
         };
-        let user = caller.with_user(|name| self.users.get_or_insert(name));
+        let user = caller.with_user_name(|name| self.users.get_or_insert(name));
         let client_id = caller.client_id();
         // Check for deadlocks and full queues. A request that returns to its earlier queue position skips both checks,
         // since it was already admitted once.
@@ -137,13 +140,13 @@ impl<C: Client> Engine<C> {
             let of_owner = (is_reentrant || asked.request_id.is_some()).then_some(&owner);
             let room = self
                 .waits
-                .check_limits(&locks, of_owner, &user, keeper, &self.limits);
+                .check_limits(&locks, of_owner, &user, keeper, &self.wait_limits);
             self.stats.queue_full += u64::from(room.is_err());
             room?;
         }
         let Some((wait_state, outcome)) = self.begin_wait(request, &user, monotonic, caller)?
         else {
-            return Ok(Outcome::Busy);
+            return Ok(AcquireOutcome::Busy);
         };
         let ticket = self.waits.join(
             locks.clone(),
@@ -155,11 +158,11 @@ impl<C: Client> Engine<C> {
                 lock_count: found.len(),
                 wants_watchdog: request.wants_watchdog,
                 client_id,
-                has_acl_user: caller.is_in_acl(user.name()),
+                was_user_in_acl: caller.is_user_in_acl(user.name()),
                 user,
-                since: arrival.former_rank.map_or(monotonic, |rank| rank.since),
+                since: arrival.former_rank.map_or(monotonic, |rank| rank.queued_at),
                 has_missed_grant: arrival.former_rank.is_some(),
-                obstacle,
+                obstacle_on_arrival: obstacle,
                 wait_state,
             },
             arrival.former_rank,
@@ -191,11 +194,11 @@ impl<C: Client> Engine<C> {
             )),
             None => find_cycle(
                 &self.waits,
-                &self.undelivered,
+                &self.undelivered_holds,
                 keys,
                 new_waiter,
                 locks,
-                self.max_search_steps,
+                self.max_deadlock_search_steps,
             ),
         };
         let Some(cycle) = deadlock else {
@@ -212,7 +215,7 @@ impl<C: Client> Engine<C> {
     pub(super) fn find_queued_ticket(&self, lock: Lock<'_>, asked: &Acquire<'_>) -> Option<Ticket> {
         let name = self.waits.contended_name(lock)?;
         self.waits
-            .find(&name, &asked.owner.into(), asked.request_id?)
+            .find_kept_place(&name, &asked.owner.into(), asked.request_id?)
     }
 
     /// Builds a request's wait state, and blocks its client if requested. Returns `None` if the request does not ask
@@ -225,14 +228,14 @@ impl<C: Client> Engine<C> {
         user: &User,
         now: MonotonicMillis,
         caller: &impl Caller<Client = C>,
-    ) -> Result<Option<(WaitState<C>, Outcome)>, Refusal> {
+    ) -> Result<Option<(WaitState<C>, AcquireOutcome)>, Refusal> {
         Ok(Some(match request.wait {
             Wait::Queue {
                 keep_ms,
                 channel,
                 poll,
             } => {
-                let has_room = (self.waits.blocked_len() as u64) < self.limits.blocked;
+                let has_room = (self.waits.blocked_len() as u64) < self.wait_limits.blocked;
                 let poll = match poll.filter(|_| has_room && caller.may_block()) {
                     None => None,
                     Some(timeout) => {
@@ -241,11 +244,11 @@ impl<C: Client> Engine<C> {
                     }
                 };
                 let outcome = if poll.is_some() {
-                    Outcome::Blocked
+                    AcquireOutcome::Blocked
                 } else {
-                    Outcome::Queued
+                    AcquireOutcome::Queued
                 };
-                let kept = QueuedWait {
+                let kept = KeptPlace {
                     keep_ms,
                     expires_at: MonotonicMillis(now.0.saturating_add(keep_ms)),
                     // If the ACL denies the `NOTIFY` channel, queue the request without it. The client still gets its
@@ -259,7 +262,7 @@ impl<C: Client> Engine<C> {
             }
             Wait::Block(timeout) => {
                 let wait_state = WaitState::Blocked(caller.block()?, timeout.deadline(now));
-                (wait_state, Outcome::Blocked)
+                (wait_state, AcquireOutcome::Blocked)
             }
             Wait::No | Wait::LeaveQueue => return Ok(None),
         }))
@@ -273,15 +276,15 @@ impl<C: Client> Engine<C> {
         request: &Request<'_>,
         now: MonotonicMillis,
         caller: &impl Caller<Client = C>,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<AcquireOutcome, Refusal> {
         if let Some(first) = self.waits.waiter(ticket).map(|first| first.mode.permits())
             && first != request.acquire.mode.permits()
         {
             return Err(Refusal::PermitsMismatch(first));
         }
-        let user = caller.with_user(|name| self.users.get_or_insert(name));
+        let user = caller.with_user_name(|name| self.users.get_or_insert(name));
         let Some((wait_state, outcome)) = self.begin_wait(request, &user, now, caller)? else {
-            return Ok(Outcome::Busy);
+            return Ok(AcquireOutcome::Busy);
         };
         let ttl = request.acquire.ttl;
         let id = caller.client_id();
@@ -321,7 +324,7 @@ impl<C: Client> Engine<C> {
 
     /// Handles a blocked client's disconnect or `CLIENT UNBLOCK`. Returns the client, and whether its request stays
     /// queued.
-    pub fn on_client_gone(&mut self, handle: C::Handle, now: Now) -> Option<(C, bool)> {
+    pub fn detach_blocked_client(&mut self, handle: C::Handle, now: Now) -> Option<(C, bool)> {
         if let Some(waiter) = self.waits.blocked_waiter(handle)
             && matches!(waiter.wait_state, WaitState::Blocked(..))
         {
@@ -333,20 +336,23 @@ impl<C: Client> Engine<C> {
     /// Called when the server has sent or discarded the reply to a grant. Returns whether any undelivered grant is
     /// waiting to be undone.
     pub fn on_grant_reply_freed(&mut self, grant: Grant, may_write: impl FnOnce() -> bool) -> bool {
-        let mut lost = self.in_flight.remove(grant).peekable();
+        let mut lost = self
+            .in_flight_grants
+            .finish_and_take_undelivered(grant)
+            .peekable();
         if lost.peek().is_some() && may_write() {
-            self.undelivered.extend(lost);
+            self.undelivered_holds.extend(lost);
         }
-        !self.undelivered.is_empty()
+        !self.undelivered_holds.is_empty()
     }
 
     /// Handles a demotion to replica: rejects the blocked waiters, leaves the other waiters for the timer to reject,
     /// and stops all watchdog renewals.
     pub fn demote(&mut self) {
         self.quiet = QuietTime::default();
-        self.undelivered.clear();
-        self.unclaimed = UnclaimedGrants::default();
-        self.watches.stop_all();
+        self.undelivered_holds.clear();
+        self.unclaimed_grants = UnclaimedGrants::default();
+        self.watches.stop_all_on_demotion();
         self.watches.remove_stopped(SLICE);
         while let Some(waiter) = self.waits.take_blocked() {
             if let Some(client) = waiter.wait_state.into_client() {
@@ -362,7 +368,7 @@ impl<C: Client> Engine<C> {
     /// are prompted to retry.
     pub(super) fn drop_demoted_waiters(&mut self, keys: &mut impl Keyspace) {
         if let Some(table) = self.demoted_waits.last_mut() {
-            for waiter in iter::from_fn(|| table.take_any()).take(SLICE) {
+            for waiter in iter::from_fn(|| table.take_oldest()).take(SLICE) {
                 refuse_waiter(keys, waiter, Refusal::Demoted);
             }
         }
@@ -371,7 +377,7 @@ impl<C: Client> Engine<C> {
 
     /// Frees expired entries and spare memory. Call it periodically.
     pub fn reclaim_memory(&mut self, now: Now) {
-        self.unclaimed
+        self.unclaimed_grants
             .expire(now.monotonic.as_millis(), EXPIRED_AT_ONCE);
         self.waits.reclaim_memory();
         self.replays.reclaim_memory(now.monotonic.as_millis());

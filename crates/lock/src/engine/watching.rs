@@ -37,7 +37,7 @@ impl<C: Client> Engine<C> {
                 break;
             };
             match due {
-                DueAction::Renewal => self.renew_one(keys, &name, &watch, now),
+                DueAction::Renewal => self.renew_one_watch(keys, &name, &watch, now),
                 DueAction::MaxHoldReached => {
                     keys.report_watch_ended(
                         name.as_lock(),
@@ -52,13 +52,20 @@ impl<C: Client> Engine<C> {
 
     /// Renews one watched lease. Ends the watch if the owner no longer holds the lock, or if the server refuses writes
     /// and there is no time left to retry.
-    fn renew_one(&mut self, keys: &mut impl Keyspace, name: &LockName, watch: &Watch, now: Now) {
+    fn renew_one_watch(
+        &mut self,
+        keys: &mut impl Keyspace,
+        name: &LockName,
+        watch: &Watch,
+        now: Now,
+    ) {
         let lock = name.as_lock();
         let owner = watch.owner.as_owner();
         let wall = now.wall.as_millis();
-        let accepts_writes = keys.accepts_writes(lock) && !self.quiet.is_unconfirmed(now);
+        let accepts_writes =
+            keys.accepts_writes(lock) && !self.quiet.is_primary_role_unconfirmed(now);
         // A key that was overwritten with another type also counts as a lost lock.
-        let (renewal, deadline) = match keys.state(lock, Requester::of(owner), wall) {
+        let (renewal, deadline) = match keys.state(lock, Requester::for_owner(owner), wall) {
             Ok(state) => {
                 self.charge_steps_for(state.own_permits());
                 let deadline = state.hold_of(owner).and_then(|own| own.deadline);
@@ -82,13 +89,13 @@ impl<C: Client> Engine<C> {
             }
             Ok(Some(deadline)) => {
                 self.stats.watchdog_renewals += 1;
-                keys.renew(lock, owner, deadline);
+                keys.set_lease_deadline(lock, owner, deadline);
                 self.on_lease_changed(keys, lock, None, Some(deadline), now);
             }
             Err(HoldLost) => {
                 if !accepts_writes {
                     self.disconnect_watchers(keys, lock, watch, WRITES_REFUSED);
-                } else if watch.is_overdue(now.monotonic.as_millis()) {
+                } else if watch.lease_may_have_expired(now.monotonic.as_millis()) {
                     self.disconnect_watchers(keys, lock, watch, "a renewal came too late");
                 } else if keys.redirection(lock).is_some() {
                     self.disconnect_watchers(keys, lock, watch, "a lock moved to another node");
@@ -110,7 +117,7 @@ impl<C: Client> Engine<C> {
             return Some(left_ms / 3);
         }
         let wait_ms = CONFIRMATION_MS.saturating_sub(self.quiet.ms_since_stall(now)?);
-        let may_wait = self.quiet.is_unconfirmed(now) && left_ms >= wait_ms + RETRY_MS;
+        let may_wait = self.quiet.is_primary_role_unconfirmed(now) && left_ms >= wait_ms + RETRY_MS;
         (may_wait && wait_ms > 0).then_some(wait_ms.min(RETRY_MS))
     }
 
@@ -180,7 +187,7 @@ mod tests {
         let (mut engine, mut keys) = (Engine::<Nobody>::default(), MemoryKeyspace::default());
         let owner = Owner::new(b"o").expect("in range");
         let (ttl, deadline) = (Ttl::clamped(TTL), Deadline(TTL.cast_signed()));
-        keys.grant(
+        keys.store_grant(
             LOCK,
             owner,
             None,

@@ -29,7 +29,7 @@ pub struct ReplicationState {
     /// The setting `min-replicas-to-write`.
     pub needed_replicas: usize,
     /// Whether the server itself considers `min-replicas-to-write` met.
-    pub has_needed_replicas: bool,
+    pub is_min_replicas_met: bool,
     /// Whether the server is a cluster node. If so, returning replicas are trusted, because configuration epochs keep
     /// them from returning to a primary that was replaced.
     pub is_in_cluster: bool,
@@ -37,7 +37,7 @@ pub struct ReplicationState {
 
 impl ReplicationState {
     /// Whether enough replicas are online to meet `min-replicas-to-write`, counting even those that do not respond.
-    pub fn has_enough_connections(&self) -> bool {
+    pub fn has_enough_online_replicas(&self) -> bool {
         self.acknowledged_offsets.len() >= self.needed_replicas
     }
 
@@ -99,8 +99,8 @@ struct ContactLoss {
     /// The number of sync requests from replicas that may have followed another primary. A replica that reconnects can
     /// be counted more than once.
     untrusted_sync_requests: usize,
-    /// Whether a trusted replica has asked to sync since the last call of `remaining_doubt`. A replica is trusted
-    /// unless it is suspected of having followed another primary.
+    /// Whether a trusted replica has asked to sync since the last call of `update_remaining_doubt`. A replica is
+    /// trusted unless it is suspected of having followed another primary.
     has_new_trusted_sync: bool,
     /// The last two samples of the primary's replication offset, the older one first. An acknowledgement counts as
     /// recent only if its offset is above the older sample.
@@ -132,7 +132,7 @@ impl IsolationTracker {
         let has_stalled =
             ran_at.is_some_and(|at| is_stall(at, now)) && SafetyRule::Stall.is_enforced();
         let has_lost_majority = contact.is_some()
-            && !seen.has_needed_replicas
+            && !seen.is_min_replicas_met
             && !seen.is_in_cluster
             && SafetyRule::LostMajority.is_enforced();
         if (has_stalled || has_lost_majority) && !self.is_one_of_two_servers(seen) {
@@ -140,11 +140,11 @@ impl IsolationTracker {
                 ContactState::Isolated(ContactLoss::new(contact, has_stalled, seen, timing(), now));
         }
         if let ContactState::Isolated(gap) = &mut self.state
-            && let Some(doubt) = gap.remaining_doubt(seen, now)
+            && let Some(doubt) = gap.update_remaining_doubt(seen, now)
         {
             return Some(doubt);
         }
-        self.state = if seen.has_needed_replicas {
+        self.state = if seen.is_min_replicas_met {
             let acknowledged = ReplicationPosition {
                 id: seen.position.id,
                 offset: seen
@@ -263,7 +263,7 @@ impl ContactLoss {
 
     /// Checks whether enough trusted replicas have returned. Returns the reason why grants must stay paused, or `None`
     /// once the primary may grant again.
-    fn remaining_doubt(&mut self, seen: &ReplicationState, now: Now) -> Option<Doubt> {
+    fn update_remaining_doubt(&mut self, seen: &ReplicationState, now: Now) -> Option<Doubt> {
         let has_stalled = is_stall(self.sampled_at, now);
         self.has_stalled |= has_stalled;
         if has_stalled || elapsed_ms(self.sampled_at, now) >= MARK_EVERY_MS {
@@ -275,7 +275,7 @@ impl ContactLoss {
             };
             (self.offset_samples, self.sampled_at) = ([older, seen.position.offset], now);
         }
-        if (has_stalled || !seen.has_needed_replicas) && SafetyRule::WholeQuietTime.is_enforced() {
+        if (has_stalled || !seen.is_min_replicas_met) && SafetyRule::WholeQuietTime.is_enforced() {
             self.rival_leases_end_at = None;
         }
         // If only one replica is needed, and none of the returning replicas can have followed another primary, a sync
@@ -290,11 +290,11 @@ impl ContactLoss {
                 .saturating_add(self.untrusted_sync_requests),
             seen,
         );
-        if seen.has_needed_replicas && (is_back || are_enough) {
+        if seen.is_min_replicas_met && (is_back || are_enough) {
             return None;
         }
         let now = now.monotonic.as_millis().0;
-        if seen.has_needed_replicas && self.have_recent_acknowledgements(seen.needed_replicas, seen)
+        if seen.is_min_replicas_met && self.have_recent_acknowledgements(seen.needed_replicas, seen)
         {
             let end = MonotonicMillis(now.saturating_add(self.quiet_ms));
             self.rival_leases_end_at.get_or_insert(end);

@@ -38,7 +38,7 @@ pub struct FailoverState {
     /// Whether this server has been in sync with a primary since it started.
     has_synced: bool,
     /// When `record_enough_replicas` last recorded that this primary had enough replicas. Cleared at demotion.
-    had_replicas_at: Option<Now>,
+    had_enough_replicas_at: Option<Now>,
     demotion: Option<Result<Demotion, ProofRejection>>,
     promotion: Option<Promotion>,
 }
@@ -47,7 +47,7 @@ pub struct FailoverState {
 struct Demotion {
     final_position: ReplicationPosition,
     highest_token: u64,
-    had_replicas_at: Now,
+    had_enough_replicas_at: Now,
     /// The first primary that this server replicated from after its demotion: that primary's replication id, and the
     /// time at which `FailoverState::record_followed_primary` recorded the id.
     successor: Option<(ReplicationId, Now)>,
@@ -56,10 +56,10 @@ struct Demotion {
 #[derive(Clone, Copy, Debug)]
 struct Promotion {
     at: Now,
-    max_gap_ms: u64,
+    max_majority_gap_ms: u64,
     /// The time from the promotion until `FailoverState::record_enough_replicas` first recorded enough replicas. `None`
     /// until then.
-    ms_without_replicas: Option<u64>,
+    ms_until_enough_replicas: Option<u64>,
 }
 
 /// A primary at the moment of its demotion.
@@ -104,7 +104,7 @@ impl FailoverTiming {
     /// primary keeps counting a departed replica for `max_replica_lag_ms`, so the third one could start its pause
     /// `max_replica_lag_ms` before the gap, and still grant `max_replica_lag_ms` after it. The limit is then lower by
     /// twice `max_replica_lag_ms`.
-    fn max_gap_ms(self) -> u64 {
+    fn max_majority_gap_ms(self) -> u64 {
         if self.needed_replicas > 1 && SafetyRule::LagMargin.is_enforced() {
             self.quiet_ms
                 .saturating_sub(self.max_replica_lag_ms.saturating_mul(2))
@@ -122,10 +122,10 @@ impl FailoverState {
         if may_be_stale && SafetyRule::FreshMajority.is_enforced() {
             return;
         }
-        self.had_replicas_at = Some(now);
+        self.had_enough_replicas_at = Some(now);
         if let Some(promotion) = &mut self.promotion {
             let gap_ms = elapsed_ms(promotion.at, now);
-            promotion.ms_without_replicas.get_or_insert(gap_ms);
+            promotion.ms_until_enough_replicas.get_or_insert(gap_ms);
         }
     }
 
@@ -140,8 +140,8 @@ impl FailoverState {
         self.demotion = None;
         self.promotion = Some(Promotion {
             at: now,
-            max_gap_ms: timing.max_gap_ms(),
-            ms_without_replicas: None,
+            max_majority_gap_ms: timing.max_majority_gap_ms(),
+            ms_until_enough_replicas: None,
         });
     }
 
@@ -152,7 +152,7 @@ impl FailoverState {
             self.isolation.has_untrusted_sync_requests() && SafetyRule::NoStrangers.is_enforced();
         self.isolation.reset();
         self.promotion = None;
-        if let Some(majority_at) = self.had_replicas_at.take() {
+        if let Some(majority_at) = self.had_enough_replicas_at.take() {
             self.demotion = Some(Demotion::of(old, majority_at));
         } else if SafetyRule::OnePrimary.is_enforced() {
             self.demotion = None;
@@ -177,7 +177,7 @@ impl FailoverState {
         Ok(Proof {
             final_position: demotion.final_position,
             successor,
-            gap_ms: elapsed_ms(demotion.had_replicas_at, since),
+            majority_gap_ms: elapsed_ms(demotion.had_enough_replicas_at, since),
             highest_token: demotion.highest_token,
             issued_at: now.wall,
         })
@@ -206,16 +206,16 @@ impl FailoverState {
         SafetyRule::WholeHistory.require(missing == 0, ProofRejection::MissingWrites(missing))?;
 
         SafetyRule::Majority.require(
-            promotion.ms_without_replicas.is_some(),
+            promotion.ms_until_enough_replicas.is_some(),
             ProofRejection::NoMajority,
         )?;
         // Bound the gap during which neither primary had enough replicas. The old primary measured from the start of
         // the gap until it followed this server. This server measured from its promotion until the end of the gap. The
         // two intervals overlap, so their sum is an upper bound that needs no comparison of clocks.
         let gap_ms = proof
-            .gap_ms
-            .saturating_add(promotion.ms_without_replicas.unwrap_or(0));
-        let max_ms = promotion.max_gap_ms;
+            .majority_gap_ms
+            .saturating_add(promotion.ms_until_enough_replicas.unwrap_or(0));
+        let max_ms = promotion.max_majority_gap_ms;
         SafetyRule::ShortGap
             .require(gap_ms < max_ms, ProofRejection::TooSlow { gap_ms, max_ms })?;
 
@@ -227,7 +227,7 @@ impl FailoverState {
         if let Some(token) = Token::new(proof.highest_token)
             && SafetyRule::Tokens.is_enforced()
         {
-            fence.observe(token, now.wall);
+            fence.raise_highest_if_plausible(token, now.wall);
         }
         SafetyRule::Tokens.require(
             fence.highest() >= proof.highest_token,
@@ -248,7 +248,8 @@ pub fn trusts_own_aof(needed_replicas: u64, is_in_cluster: bool) -> bool {
 /// Whether a primary that meets `min-replicas-to-write` may start the countdown of its quiet time. After a stall its
 /// replicas have to confirm it first, since they may be giving another primary the majority to grant locks.
 pub fn may_start_quiet_countdown(quiet: QuietTime, now: Now) -> bool {
-    quiet.is_suspended() && !(quiet.is_unconfirmed(now) && SafetyRule::FreshCountdown.is_enforced())
+    quiet.is_countdown_pending()
+        && !(quiet.is_primary_role_unconfirmed(now) && SafetyRule::FreshCountdown.is_enforced())
 }
 
 impl Demotion {
@@ -259,7 +260,7 @@ impl Demotion {
         Ok(Self {
             final_position: old.final_position,
             highest_token: old.highest_token,
-            had_replicas_at: majority_at,
+            had_enough_replicas_at: majority_at,
             successor: None,
         })
     }

@@ -38,7 +38,7 @@ pub struct Proof {
     pub(super) successor: ReplicationId,
     /// The time from when the old primary last met `min-replicas-to-write` until it noticed that it was replicating
     /// from its successor.
-    pub(super) gap_ms: u64,
+    pub(super) majority_gap_ms: u64,
     pub(super) highest_token: u64,
     /// The old primary's wall time when it issued the proof.
     pub(super) issued_at: UnixMicros,
@@ -56,7 +56,7 @@ impl Proof {
                 offset: offset.parse().ok()?,
             },
             successor: ReplicationId::parse(successor)?,
-            gap_ms: gap_ms.parse().ok()?,
+            majority_gap_ms: gap_ms.parse().ok()?,
             highest_token: highest_token.parse().ok()?,
             issued_at: UnixMicros(time.parse().ok()?),
         })
@@ -71,7 +71,7 @@ impl fmt::Display for Proof {
             self.final_position.id.0.escape_ascii(),
             self.final_position.offset,
             self.successor.0.escape_ascii(),
-            self.gap_ms,
+            self.majority_gap_ms,
             self.highest_token,
             self.issued_at.0
         )
@@ -88,7 +88,7 @@ mod tests {
         let proof = Proof::parse(text.as_bytes()).expect("a proof");
         let numbers = [
             proof.final_position.offset,
-            proof.gap_ms,
+            proof.majority_gap_ms,
             proof.highest_token,
             proof.issued_at.0,
         ];

@@ -31,7 +31,7 @@ fn review(failover: &mut FailoverState, ms: u64, acknowledged: Option<u64>) -> O
         position: position(ms),
         acknowledged_offsets: Vec::from_iter(acknowledged),
         needed_replicas: 1,
-        has_needed_replicas: acknowledged.is_some(),
+        is_min_replicas_met: acknowledged.is_some(),
         is_in_cluster: false,
     };
     failover.isolation.update_doubt(&seen, || TIMING, at(ms))
@@ -65,7 +65,7 @@ fn accept(failover: &mut FailoverState, ms: u64) -> Result<(), ProofRejection> {
     let proof = Proof {
         final_position: new.inherited_position,
         successor: new.id,
-        gap_ms: 0,
+        majority_gap_ms: 0,
         highest_token: 0,
         issued_at: at(ms).wall,
     };

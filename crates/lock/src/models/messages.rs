@@ -4,7 +4,7 @@
 //! were not in its AOF. No client may believe that its lease lasts longer than it does on the server.
 
 use crate::delivery::WaitResult;
-use crate::engine::{Caller, Engine, Outcome, RenewRequest, Request, Wait};
+use crate::engine::{AcquireOutcome, Caller, Engine, RenewRequest, Request, Wait};
 use crate::fence::Token;
 use crate::keyspace::Keyspace;
 use crate::lease::{Deadline, Ttl};
@@ -49,11 +49,11 @@ impl Caller for Connection {
         ClientId(self.0)
     }
 
-    fn with_user<R>(&self, look: impl FnOnce(&[u8]) -> R) -> R {
+    fn with_user_name<R>(&self, look: impl FnOnce(&[u8]) -> R) -> R {
         look(b"default")
     }
 
-    fn is_in_acl(&self, _user: &[u8]) -> bool {
+    fn is_user_in_acl(&self, _user: &[u8]) -> bool {
         true
     }
 
@@ -106,7 +106,7 @@ struct World {
 
 fn new_engine() -> Engine<Connection> {
     let mut engine = Engine::default();
-    engine.limits = WaitLimits {
+    engine.wait_limits = WaitLimits {
         total: 100,
         per_lock: 100,
         per_user: 100,
@@ -186,7 +186,7 @@ impl World {
 
     /// Writes the AOF, as the server does in each event loop iteration before it sends replies.
     fn write_file(&mut self) {
-        self.engine.announcements.mark_persisted();
+        self.engine.grant_messages.mark_persisted();
         self.file.clone_from(&self.keys.keys);
     }
 
@@ -250,7 +250,7 @@ impl World {
             .engine
             .acquire(&mut self.keys, LOCK, &request, now, &caller)
         {
-            Ok(Outcome::Granted(token)) => Some(token),
+            Ok(AcquireOutcome::Granted(token)) => Some(token),
             _ => None,
         }
     }
@@ -314,7 +314,9 @@ impl World {
                 return true;
             };
             let name = call.number.to_string();
-            let state = self.keys.state(LOCK, Requester::of(owner(&name)), now);
+            let state = self
+                .keys
+                .state(LOCK, Requester::for_owner(owner(&name)), now);
             let own = state.expect("it is a lock").hold_of(owner(&name));
             own.is_some_and(|own| {
                 own.matches_token(Some(token)) && own.deadline >= Some(Deadline(end.cast_signed()))
@@ -342,8 +344,8 @@ fn search(mistake: Option<Mistake>) -> Result<usize, Vec<[u8; 3]>> {
             }
         }
         grants += world.grants_by_message;
-        while world.engine.waits.take_any().is_some() {}
-        assert!(world.engine.waits.has_no_entries());
+        while world.engine.waits.take_oldest().is_some() {}
+        assert!(world.engine.waits.are_all_indexes_empty());
     }
     Ok(grants)
 }

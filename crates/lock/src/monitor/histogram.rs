@@ -26,7 +26,7 @@ impl Histogram {
     }
 
     /// For each bound, how many durations were at most that long.
-    pub fn cumulative(&self) -> [u64; BOUNDS_MS.len()] {
+    pub fn cumulative_counts(&self) -> [u64; BOUNDS_MS.len()] {
         let mut total = 0;
         self.buckets.map(|count| {
             total += count;
@@ -46,7 +46,7 @@ mod tests {
             histogram.record(ms);
         }
         let expected = [2, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5, 5, 5];
-        assert_eq!(histogram.cumulative(), expected);
+        assert_eq!(histogram.cumulative_counts(), expected);
         assert_eq!((histogram.count, histogram.sum_ms), (6, 602_005));
     }
 }

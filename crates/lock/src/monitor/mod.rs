@@ -20,16 +20,16 @@ use crate::time::Now;
 pub struct Monitor {
     pub slow_log: SlowLog,
     /// The shortest hold that is logged.
-    pub slow_hold_ms: u64,
+    pub slow_hold_threshold_ms: u64,
     /// The shortest wait that is logged.
-    pub slow_wait_ms: u64,
+    pub slow_wait_threshold_ms: u64,
     /// Keys that are held for a long time on purpose, such as leader locks. They are excluded from the histograms,
     /// which they would dominate. Slow waits for them are not logged either, but slow holds are.
     pub long_held_keys: KeyPatterns,
     pub hold_times: Histogram,
     pub wait_times: Histogram,
-    /// The number of waits that timed out or were given up after at least `slow_wait_ms`. Waits for `long_held_keys`
-    /// keys are not counted.
+    /// The number of waits that timed out or were given up after at least `slow_wait_threshold_ms`. Waits for
+    /// `long_held_keys` keys are not counted.
     pub slow_timeouts: u64,
 }
 
@@ -41,7 +41,7 @@ impl Monitor {
         if !self.long_held_keys.matches(lock.key) {
             self.hold_times.record(held_ms);
         }
-        if held_ms >= self.slow_hold_ms
+        if held_ms >= self.slow_hold_threshold_ms
             && let Some(entry) = self.slow_log.add(Event::Hold, lock, now)
         {
             entry.owner = Some(owner.into());
@@ -57,13 +57,13 @@ impl Monitor {
         token: Option<Token>,
         now: Now,
     ) {
-        let lock = waiter.obstacle.lock.as_lock();
+        let lock = waiter.obstacle_on_arrival.lock.as_lock();
         if self.long_held_keys.matches(lock.key) {
             return;
         }
         let waited_ms = now.monotonic.as_millis().0.saturating_sub(waiter.since.0);
         self.wait_times.record(waited_ms);
-        if waited_ms < self.slow_wait_ms {
+        if waited_ms < self.slow_wait_threshold_ms {
             return;
         }
         self.slow_timeouts += u64::from(token.is_none());
@@ -72,7 +72,9 @@ impl Monitor {
             entry.owner = Some(waiter.owner.clone());
             entry.token = token;
             entry.duration_ms = Some(waited_ms);
-            entry.holder.clone_from(&waiter.obstacle.holder);
+            entry
+                .holder_at_request
+                .clone_from(&waiter.obstacle_on_arrival.holder);
         }
     }
 
@@ -94,7 +96,7 @@ impl Monitor {
             .add(Event::Deadlock, obstacle.lock.as_lock(), now)
         {
             entry.owner = Some(owner.clone());
-            entry.holder.clone_from(&obstacle.holder);
+            entry.holder_at_request.clone_from(&obstacle.holder);
         }
     }
 }

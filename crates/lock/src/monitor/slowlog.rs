@@ -40,7 +40,7 @@ pub struct Entry {
     pub token: Option<Token>,
     pub duration_ms: Option<u64>,
     /// The lock's holder when `owner` requested it.
-    pub holder: Option<OwnerBuf>,
+    pub holder_at_request: Option<OwnerBuf>,
 }
 
 /// A bounded log of recent events, with one ring buffer per kind.
@@ -79,7 +79,7 @@ impl SlowLog {
             owner: None,
             token: None,
             duration_ms: None,
-            holder: None,
+            holder_at_request: None,
         });
         ring.front_mut()
     }

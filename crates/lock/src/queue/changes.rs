@@ -32,7 +32,8 @@ impl<C: Client> WaitTable<C> {
             queue.tickets.insert(ticket);
             if is_exclusive {
                 queue.exclusive_tickets.insert(ticket);
-                self.holders.set_has_writer(name, &queue.holder, true);
+                self.holders
+                    .set_has_waiting_writer(name, &queue.holder, true);
             }
             if locks.len() > 1 {
                 queue.multi_key_tickets.insert(ticket);
@@ -88,7 +89,7 @@ impl<C: Client> WaitTable<C> {
     /// another `keep_ms`, so that the client can retry. Returns the client, and whether the waiter stays.
     pub fn detach_client(&mut self, handle: C::Handle, now: MonotonicMillis) -> Option<(C, bool)> {
         let ticket = *self.blocked.get(&handle)?;
-        if let Some(client) = self.take_polling_client(ticket, now) {
+        if let Some(client) = self.detach_from_kept_place(ticket, now) {
             return Some((client, true));
         }
         let client = self.leave(ticket)?.wait_state.into_client()?;
@@ -97,7 +98,7 @@ impl<C: Client> WaitTable<C> {
 
     /// Detaches and returns the client that is blocked on a `QUEUE` waiter. The waiter stays queued for another
     /// `keep_ms`. Returns `None` if there is no such client.
-    pub(super) fn take_polling_client(
+    pub(super) fn detach_from_kept_place(
         &mut self,
         ticket: Ticket,
         now: MonotonicMillis,
@@ -134,7 +135,7 @@ impl<C: Client> WaitTable<C> {
     pub(crate) fn move_to_client(&mut self, ticket: Ticket, client_id: ClientId) {
         let before = self.waiter(ticket).map(|waiter| waiter.client_id);
         if let Some(before) = before.filter(|before| *before != client_id) {
-            self.decrement_client_count(before);
+            self.decrement_queued_per_client(before);
             *self.queued_per_client.entry(client_id).or_default() += 1;
             self.change_wait(ticket, |waiter| {
                 waiter.client_id = client_id;
@@ -159,7 +160,7 @@ impl<C: Client> WaitTable<C> {
 
     fn index_wait(&mut self, waiter: &Waiter<C>, ticket: Ticket) {
         let wait_state = &waiter.wait_state;
-        if wait_state.grant_channel().is_some() {
+        if wait_state.opted_in_grant_channel().is_some() {
             self.orphans
                 .tickets_by_client
                 .insert((waiter.client_id, ticket));
@@ -174,7 +175,7 @@ impl<C: Client> WaitTable<C> {
 
     fn unindex_wait(&mut self, waiter: &Waiter<C>, ticket: Ticket) {
         let wait_state = &waiter.wait_state;
-        if wait_state.grant_channel().is_some() {
+        if wait_state.opted_in_grant_channel().is_some() {
             self.orphans
                 .tickets_by_client
                 .remove(&(waiter.client_id, ticket));
@@ -187,7 +188,7 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    fn decrement_client_count(&mut self, client: ClientId) {
+    fn decrement_queued_per_client(&mut self, client: ClientId) {
         if let Some(kept) = self.queued_per_client.get_mut(&client) {
             *kept -= 1;
             if *kept == 0 {
@@ -249,7 +250,8 @@ impl<C: Client> WaitTable<C> {
             queue.tickets.remove(&ticket);
             queue.multi_key_tickets.remove(&ticket);
             if queue.exclusive_tickets.remove(&ticket) && queue.exclusive_tickets.is_empty() {
-                self.holders.set_has_writer(name, &queue.holder, false);
+                self.holders
+                    .set_has_waiting_writer(name, &queue.holder, false);
             }
             let len = queue.tickets.len();
             self.update_length_index(name, len + 1, len);
@@ -260,7 +262,7 @@ impl<C: Client> WaitTable<C> {
         let places = &entry.waiter.user.queue_entries;
         places.update(|places| places - entry.locks.len());
         if matches!(entry.waiter.wait_state, WaitState::Queued(_)) {
-            self.decrement_client_count(entry.waiter.client_id);
+            self.decrement_queued_per_client(entry.waiter.client_id);
         }
         self.unindex_wait(&entry.waiter, ticket);
         Some(*entry)
@@ -302,7 +304,7 @@ impl<C: Client> WaitTable<C> {
     }
 
     /// Removes and returns the oldest waiter, or `None` if the table is empty.
-    pub fn take_any(&mut self) -> Option<Waiter<C>> {
+    pub fn take_oldest(&mut self) -> Option<Waiter<C>> {
         let (ticket, _) = self.waiters.first_key_value()?;
         self.leave(*ticket)
     }
@@ -312,12 +314,12 @@ impl<C: Client> WaitTable<C> {
         let queues = self.queues.get_mut(&name.db);
         if let Some(mut queue) = queues.and_then(|queues| queues.remove(&name.key)) {
             self.holders.remove(name, &mem::take(&mut queue.holder));
-            queue.deadline = None;
+            queue.earliest_lease_deadline = None;
             queue.sharers_cache.take();
             if let Some(after) = queue.recheck_after.take() {
                 self.expiry_rechecks.remove(&(after, name.clone()));
             }
-            if let Some(mark) = queue.recheck_number.take() {
+            if let Some(mark) = queue.immediate_recheck_number.take() {
                 self.immediate_rechecks.remove(&mark);
             }
             self.spare_queue = Some(queue);

@@ -22,7 +22,7 @@ impl<C: Client> WaitTable<C> {
     /// Caches a contended lock's holder and deadline.
     pub fn cache_state(&mut self, name: &LockName, state: &LockState<'_>) {
         let queue = self.queue(name.as_lock());
-        if let Some(holder) = queue.and_then(|queue| queue.holder.updated_from(state)) {
+        if let Some(holder) = queue.and_then(|queue| queue.holder.replacement_if_changed(state)) {
             self.cache_holder(name, holder);
         }
         self.cache_deadline(name, state.next_expiry());
@@ -48,8 +48,8 @@ impl<C: Client> WaitTable<C> {
         let Some(queue) = self.queue_mut(name) else {
             return;
         };
-        queue.deadline = deadline;
-        queue.is_deleted = false;
+        queue.earliest_lease_deadline = deadline;
+        queue.is_key_possibly_deleted = false;
         let Some(deadline) = deadline else {
             return;
         };
@@ -69,9 +69,9 @@ impl<C: Client> WaitTable<C> {
     pub fn schedule_recheck(&mut self, name: LockName) {
         let mark = self.next_recheck_number;
         if let Some(queue) = self.queue_mut(&name)
-            && queue.recheck_number.is_none()
+            && queue.immediate_recheck_number.is_none()
         {
-            queue.recheck_number = Some(mark);
+            queue.immediate_recheck_number = Some(mark);
             self.next_recheck_number += 1;
             self.immediate_rechecks.insert(mark, name);
         }
@@ -82,7 +82,7 @@ impl<C: Client> WaitTable<C> {
         if !self.immediate_rechecks.is_empty()
             && let Some(mark) = self
                 .queue_mut(name)
-                .and_then(|queue| queue.recheck_number.take())
+                .and_then(|queue| queue.immediate_recheck_number.take())
         {
             self.immediate_rechecks.remove(&mark);
         }
@@ -94,8 +94,8 @@ impl<C: Client> WaitTable<C> {
     /// which is found free then is reported as expired.
     pub fn on_key_changed(&mut self, name: LockName, is_deleted: bool) {
         if let Some(queue) = self.queue_mut(&name) {
-            queue.is_deleted = is_deleted;
-            queue.deadline = (!is_deleted).then_some(Deadline(0));
+            queue.is_key_possibly_deleted = is_deleted;
+            queue.earliest_lease_deadline = (!is_deleted).then_some(Deadline(0));
             self.schedule_recheck(name);
         }
     }
@@ -149,11 +149,11 @@ impl<C: Client> WaitTable<C> {
         }
         Wakeup {
             at_once: !self.immediate_rechecks.is_empty() || self.sweep.is_some(),
-            expiry: self
+            wall_deadline: self
                 .expiry_rechecks
                 .first()
                 .map(|(deadline, _)| deadline.expires_at()),
-            monotonic: self.timeouts.first().map(|(until, _)| until.as_micros()),
+            monotonic_deadline: self.timeouts.first().map(|(until, _)| until.as_micros()),
         }
         .with_deadline(self.orphans.next_due().map(MonotonicMillis::as_micros))
     }
@@ -162,7 +162,7 @@ impl<C: Client> WaitTable<C> {
     /// request stays queued.
     pub fn take_timed_out(&mut self, now: MonotonicMillis) -> Option<TimedOut<C>> {
         let &(_, ticket) = self.timeouts.first().filter(|(until, _)| *until <= now)?;
-        if let Some(client) = self.take_polling_client(ticket, now) {
+        if let Some(client) = self.detach_from_kept_place(ticket, now) {
             return Some(TimedOut::Poll(client));
         }
         self.leave(ticket).map(TimedOut::Waiter)
@@ -170,7 +170,7 @@ impl<C: Client> WaitTable<C> {
 
     /// Takes up to `count` locks that are due for a recheck, either because an immediate recheck was scheduled or
     /// because their lease may have expired.
-    pub fn take_due(&mut self, now: UnixMillis, count: usize) -> Vec<LockName> {
+    pub fn take_due_rechecks(&mut self, now: UnixMillis, count: usize) -> Vec<LockName> {
         self.advance_sweep(count);
         for _ in 0..count {
             let expired = self.expiry_rechecks.first();
@@ -189,7 +189,7 @@ impl<C: Client> WaitTable<C> {
             && let Some((_, name)) = self.immediate_rechecks.pop_first()
         {
             if let Some(queue) = self.queue_mut(&name) {
-                queue.recheck_number = None;
+                queue.immediate_recheck_number = None;
             }
             due.push(name);
         }

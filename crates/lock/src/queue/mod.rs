@@ -30,7 +30,7 @@ pub use due::TimedOut;
 pub use offer::{GrantedWaiter, HandOver, HandedLock, Offer};
 pub(crate) use orphans::OrphanStep;
 pub use orphans::Orphans;
-pub use waiter::{Client, Obstacle, QueuedWait, Ticket, WaitLimits, WaitState, Waiter};
+pub use waiter::{Client, KeptPlace, Obstacle, Ticket, WaitLimits, WaitState, Waiter};
 
 use crate::holders::{CachedHolder, HolderIndex};
 use crate::lease::Deadline;
@@ -71,7 +71,7 @@ struct MultiKeyProgress {
 struct Queue {
     holder: CachedHolder,
     /// Set when the key is reported as possibly deleted, so that the deadlock search ignores the cached `holder`.
-    is_deleted: bool,
+    is_key_possibly_deleted: bool,
     /// All waiters, in order of arrival.
     tickets: BTreeSet<Ticket>,
     /// The waiters that also need other locks.
@@ -84,20 +84,20 @@ struct Queue {
     /// A change to the key outside the module makes the real deadline unknown. [`WaitTable::on_key_changed`] then
     /// stores `None` for a deletion, which is not an expiry. For other changes it stores 0, so that a missing key
     /// counts as expired.
-    deadline: Option<Deadline>,
-    /// When the timer will check whether the lease has expired. This can be earlier than `deadline`, because a renewal
-    /// does not postpone the check.
+    earliest_lease_deadline: Option<Deadline>,
+    /// When the timer will check whether the lease has expired. This can be earlier than `earliest_lease_deadline`,
+    /// because a renewal does not postpone the check.
     recheck_after: Option<Deadline>,
     /// The sequence number of this lock's entry in `WaitTable::immediate_rechecks`, if an immediate recheck is
     /// scheduled.
-    recheck_number: Option<u64>,
+    immediate_recheck_number: Option<u64>,
     sharers_cache: RefCell<Option<Box<sharers::CachedSharers>>>,
 }
 
 impl Queue {
     /// Whether the cached deadline has been reached.
-    fn has_expired(&self, now: UnixMicros) -> bool {
-        self.deadline
+    fn has_lease_expired(&self, now: UnixMicros) -> bool {
+        self.earliest_lease_deadline
             .is_some_and(|deadline| deadline.left_ms(now.as_millis()) == 0)
     }
 }
@@ -106,8 +106,8 @@ impl Queue {
 /// hand-over may grant all such requests of an owner, so this limit bounds the cost of a hand-over.
 const MAX_OF_OWNER: usize = 100;
 
-/// The maximum number of queues that `contended` takes from each bucket of `WaitTable::queues_by_length`. It bounds the
-/// cost of sorting them by length.
+/// The maximum number of queues that `most_contended_locks` takes from each bucket of `WaitTable::queues_by_length`. It
+/// bounds the cost of sorting them by length.
 const SORTED: usize = 1_000;
 
 /// The progress of an incremental recheck of all waiters' locks.
@@ -249,7 +249,7 @@ impl<C: Client> WaitTable<C> {
 
     /// Returns up to `count` contended locks of a database with their queue lengths, longest first. The result is
     /// approximate if more than `SORTED` queues have a similar length.
-    pub fn contended(&self, db: i32, count: usize) -> Vec<(Rc<[u8]>, usize)> {
+    pub fn most_contended_locks(&self, db: i32, count: usize) -> Vec<(Rc<[u8]>, usize)> {
         let mut found = Vec::new();
         for names in self.queues_by_length.values().rev() {
             let names = names.iter().filter(|name| name.db == db);
@@ -283,10 +283,13 @@ impl<C: Client> WaitTable<C> {
     }
 
     /// The cached holder of a contended lock, or `None` if its lease has expired or the cache may be stale.
-    pub(super) fn holder(&self, name: &LockName, now: UnixMillis) -> Option<&CachedHolder> {
+    pub(super) fn cached_holder(&self, name: &LockName, now: UnixMillis) -> Option<&CachedHolder> {
         let queue = self.queue(name.as_lock())?;
-        let is_over = queue.deadline.is_some_and(|end| end.has_expired(now));
-        (!is_over && !queue.is_deleted && self.sweep.is_none()).then_some(&queue.holder)
+        let is_over = queue
+            .earliest_lease_deadline
+            .is_some_and(|end| end.has_expired(now));
+        (!is_over && !queue.is_key_possibly_deleted && self.sweep.is_none())
+            .then_some(&queue.holder)
     }
 
     pub(super) fn holders(&self) -> &HolderIndex {
@@ -312,7 +315,8 @@ impl<C: Client> WaitTable<C> {
     /// Whether a waiter is an [orphan](Orphans): a `QUEUE` request whose connection has closed, and that has not been
     /// retried since. Only requests that opted in to receiving their grant by Pub/Sub can be orphans.
     pub(crate) fn is_orphan(&self, waiter: &Waiter<C>) -> bool {
-        self.orphans.is_closed(waiter.client_id) && waiter.wait_state.grant_channel().is_some()
+        self.orphans.is_connection_closed(waiter.client_id)
+            && waiter.wait_state.opted_in_grant_channel().is_some()
     }
 
     /// The tickets of `owner`'s waiters for `lock`, in order of arrival.
@@ -323,7 +327,7 @@ impl<C: Client> WaitTable<C> {
     }
 
     /// Finds a lock's `QUEUE` waiter by owner and request id.
-    pub fn find(
+    pub fn find_kept_place(
         &self,
         name: &LockName,
         owner: &OwnerBuf,
@@ -334,7 +338,7 @@ impl<C: Client> WaitTable<C> {
             let waiter = self.waiter(*ticket);
             waiter.is_some_and(|waiter| {
                 matches!(waiter.wait_state, WaitState::Queued(_))
-                    && waiter.request_id.as_ref().map(RequestIdBuf::as_request) == Some(request)
+                    && waiter.request_id.as_ref().map(RequestIdBuf::as_request_id) == Some(request)
             })
         })
     }

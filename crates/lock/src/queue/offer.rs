@@ -25,8 +25,8 @@ pub enum Offer<C> {
     Declined,
     /// The first waiter was granted the lock. If it got a share, the next waiter may get one too.
     Accepted(HandOver<C>),
-    /// The first waiter needs other locks too, and is first in line for all of them. Call [`WaitTable::grant_all`] if
-    /// those locks are free as well.
+    /// The first waiter needs other locks too, and is first in line for all of them. Call
+    /// [`WaitTable::grant_multi_key_waiter`] if those locks are free as well.
     NeedsOtherLocks(Ticket),
 }
 
@@ -79,7 +79,7 @@ impl<C: Client> WaitTable<C> {
         let Some(queue) = self.queue(name.as_lock()) else {
             return Ok(Offer::Declined);
         };
-        let after_expiry = !is_released && queue.has_expired(now.wall);
+        let after_expiry = !is_released && queue.has_lease_expired(now.wall);
         let Some(&ticket) = queue.tickets.first() else {
             return Ok(Offer::Declined);
         };
@@ -137,7 +137,7 @@ impl<C: Client> WaitTable<C> {
 
     /// Grants a multi-key waiter all the locks that it requested. The caller must have checked that each lock is free,
     /// and that the waiter is first in line for it.
-    pub fn grant_all(
+    pub fn grant_multi_key_waiter(
         &mut self,
         ticket: Ticket,
         now: Now,
@@ -158,7 +158,7 @@ impl<C: Client> WaitTable<C> {
                 write: grant_with_token(token, &asked, now.wall),
                 expired_holder: self
                     .queue(name.as_lock())
-                    .filter(|queue| queue.has_expired(now.wall))
+                    .filter(|queue| queue.has_lease_expired(now.wall))
                     .map(|queue| queue.holder.clone()),
             })
             .collect();
@@ -284,7 +284,7 @@ impl<C: Client> WaitTable<C> {
 
     /// Whether no waiter or queue is left in the table or its indexes. Tests use it to detect leaks.
     #[cfg(any(test, feature = "models"))]
-    pub(crate) fn has_no_entries(&self) -> bool {
+    pub(crate) fn are_all_indexes_empty(&self) -> bool {
         self.contended_len() == 0
             && self.waiters.is_empty()
             && self.by_owner.len() == 0

@@ -16,7 +16,7 @@ impl<C: Client> WaitTable<C> {
         let candidates = self.waiters.range(self.oldest_scan_start.get()..);
         for (ticket, entry) in candidates.take(SKIPPED_AT_ONCE) {
             self.oldest_scan_start.set(*ticket);
-            if !is_exempt(&entry.waiter.obstacle.lock.key) {
+            if !is_exempt(&entry.waiter.obstacle_on_arrival.lock.key) {
                 return Some(entry.waiter.since);
             }
         }

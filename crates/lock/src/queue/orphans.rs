@@ -51,7 +51,7 @@ pub struct Orphans {
     reconnected_channels: BTreeMap<Rc<[u8]>, MonotonicMillis>,
     /// The size of `reconnected_channels` after its expired entries were last removed. The next clean-up is due when
     /// the map has grown to more than twice this size.
-    reconnected_len_after_cleanup: usize,
+    channel_count_after_cleanup: usize,
     /// No grace period ends before this time. `extend_grace_for_pause` sets it, since clients cannot retry while writes
     /// are paused.
     grace_until: MonotonicMillis,
@@ -66,7 +66,9 @@ impl Orphans {
     /// Called when a connection closes. If that leaves [orphans](Orphans), schedules the messages that prompt their
     /// client to retry.
     pub fn connection_closed(&mut self, client: ClientId, now: MonotonicMillis) {
-        if self.next_ticket(client, Ticket::FIRST).is_some() && self.closed_clients.insert(client) {
+        if self.next_ticket_of_client(client, Ticket::FIRST).is_some()
+            && self.closed_clients.insert(client)
+        {
             let due = MonotonicMillis(now.0 + NOTIFY_AFTER_MS);
             self.to_notify.push_back((due, client, Ticket::FIRST));
         }
@@ -81,9 +83,9 @@ impl Orphans {
     /// Records that a client has retried a request after its connection closed. The client is evidently alive, so its
     /// other waiters on `channel` get another `GRACE_MS` to be retried.
     pub(crate) fn record_reconnect(&mut self, channel: Rc<[u8]>, now: MonotonicMillis) {
-        if self.reconnected_channels.len() > 2 * self.reconnected_len_after_cleanup {
+        if self.reconnected_channels.len() > 2 * self.channel_count_after_cleanup {
             self.reconnected_channels.retain(|_, until| *until > now);
-            self.reconnected_len_after_cleanup = self.reconnected_channels.len();
+            self.channel_count_after_cleanup = self.reconnected_channels.len();
         }
         self.reconnected_channels
             .insert(channel, MonotonicMillis(now.0 + GRACE_MS));
@@ -106,7 +108,7 @@ impl Orphans {
         self.closed_clients.is_empty()
     }
 
-    pub(crate) fn is_closed(&self, client: ClientId) -> bool {
+    pub(crate) fn is_connection_closed(&self, client: ClientId) -> bool {
         self.closed_clients.contains(&client)
     }
 
@@ -125,7 +127,7 @@ impl Orphans {
             && due <= now
         {
             self.to_notify.pop_front();
-            if let Some(ticket) = self.next_ticket(client, from) {
+            if let Some(ticket) = self.next_ticket_of_client(client, from) {
                 self.to_notify
                     .push_front((due, client, Ticket(ticket.0 + 1)));
                 return Some(OrphanStep::Notify(ticket));
@@ -138,7 +140,7 @@ impl Orphans {
         if self.grace_until.max(due) > now {
             return None;
         }
-        if let Some(ticket) = self.next_ticket(client, Ticket::FIRST) {
+        if let Some(ticket) = self.next_ticket_of_client(client, Ticket::FIRST) {
             return Some(OrphanStep::Drop(ticket));
         }
         self.to_drop.pop_first();
@@ -146,7 +148,7 @@ impl Orphans {
         Some(OrphanStep::Advanced)
     }
 
-    fn next_ticket(&self, client: ClientId, from: Ticket) -> Option<Ticket> {
+    fn next_ticket_of_client(&self, client: ClientId, from: Ticket) -> Option<Ticket> {
         let mut places = self
             .tickets_by_client
             .range((client, from)..=(client, Ticket::LAST));

@@ -14,7 +14,7 @@ pub(crate) struct WaitingSharers {
     /// May include owners that have since released their share or stopped waiting.
     pub(crate) owners: Vec<OwnerBuf>,
     /// The first ticket that has not been scanned yet.
-    pub(crate) next_ticket: Ticket,
+    pub(crate) first_unscanned_ticket: Ticket,
 }
 
 /// A cache entry, with the values that show whether it is still valid.
@@ -35,7 +35,11 @@ pub(super) struct CachedSharers {
 impl<C: Client> WaitTable<C> {
     /// Takes a lock's cache entry, or returns an empty one if it is missing or stale. `highest` is the lock's current
     /// highest token.
-    pub(crate) fn take_sharers(&self, name: &LockName, highest: Option<Token>) -> WaitingSharers {
+    pub(crate) fn take_cached_sharers(
+        &self,
+        name: &LockName,
+        highest: Option<Token>,
+    ) -> WaitingSharers {
         let note = self
             .queue(name.as_lock())
             .and_then(|queue| queue.sharers_cache.take());
@@ -47,7 +51,7 @@ impl<C: Client> WaitTable<C> {
             }
             _ => WaitingSharers {
                 owners: Vec::new(),
-                next_ticket: Ticket::FIRST,
+                first_unscanned_ticket: Ticket::FIRST,
             },
         }
     }
@@ -74,12 +78,15 @@ impl<C: Client> WaitTable<C> {
     }
 
     /// An upper bound on the number of waiters with ticket `first` or later.
-    pub(crate) fn len_from(&self, first: Ticket) -> usize {
+    pub(crate) fn max_waiters_from_ticket(&self, first: Ticket) -> usize {
         usize::try_from(self.next_ticket - first.0).map_or(self.len(), |len| len.min(self.len()))
     }
 
     /// The tickets and owners of all waiters, starting at ticket `first`.
-    pub(crate) fn owners_from(&self, first: Ticket) -> impl Iterator<Item = (Ticket, &OwnerBuf)> {
+    pub(crate) fn waiting_owners_from_ticket(
+        &self,
+        first: Ticket,
+    ) -> impl Iterator<Item = (Ticket, &OwnerBuf)> {
         let waiters = self.waiters.range(first..);
         waiters.map(|(ticket, entry)| (*ticket, &entry.waiter.owner))
     }

@@ -27,7 +27,7 @@ impl Ticket {
     pub(crate) fn rank(self, since: MonotonicMillis) -> QueueRank {
         QueueRank {
             arrival_number: self.0,
-            since,
+            queued_at: since,
         }
     }
 }
@@ -49,12 +49,12 @@ pub enum WaitState<C> {
     /// `BLOCK` without `QUEUE`: the client is blocked until this deadline, or indefinitely for `None`.
     Blocked(C, Option<MonotonicMillis>),
     /// `QUEUE`: the place is kept as long as the client retries periodically.
-    Queued(QueuedWait<C>),
+    Queued(KeptPlace<C>),
 }
 
 /// The state of a `QUEUE` waiter. Its place in the queue is tied to its request id, so it can outlive the connection.
 #[derive(Debug)]
-pub struct QueuedWait<C> {
+pub struct KeptPlace<C> {
     /// The keep time, which is the argument of `QUEUE`: how long after each reply the request stays queued without a
     /// retry.
     pub keep_ms: u64,
@@ -83,12 +83,12 @@ impl<C> WaitState<C> {
     /// Whether this is a `QUEUE` waiter that has expired because its client did not retry in time. The timer may remove
     /// it slightly later.
     pub(crate) fn is_abandoned(&self, now: MonotonicMillis) -> bool {
-        self.between_retries()
+        self.kept_place_between_retries()
             .is_some_and(|kept| kept.expires_at <= now)
     }
 
     /// Returns this waiter's state if it is a `QUEUE` request between retries, with no client blocked on it.
-    pub(crate) fn between_retries(&self) -> Option<&QueuedWait<C>> {
+    pub(crate) fn kept_place_between_retries(&self) -> Option<&KeptPlace<C>> {
         match self {
             Self::Queued(kept) if kept.blocked_client.is_none() => Some(kept),
             _ => None,
@@ -96,7 +96,7 @@ impl<C> WaitState<C> {
     }
 
     /// The `NOTIFY` channel, if its name opts in to [grant messages](crate::announcements).
-    pub(crate) fn grant_channel(&self) -> Option<&Rc<[u8]>> {
+    pub(crate) fn opted_in_grant_channel(&self) -> Option<&Rc<[u8]>> {
         let Self::Queued(kept) = self else {
             return None;
         };
@@ -149,13 +149,13 @@ pub struct Waiter<C> {
     /// Whether the user was in the server's ACL list when the request arrived. Only then are its permissions checked
     /// again before the grant. For a user that was never listed, that check would conclude that the user had been
     /// deleted, and wrongly reject the request.
-    pub has_acl_user: bool,
+    pub was_user_in_acl: bool,
     /// When the request began to wait.
     pub since: MonotonicMillis,
     /// Whether this request was granted before, but its retry could not collect the grant and got its old queue
     /// position back. Usually the lease had expired by then.
     pub has_missed_grant: bool,
-    pub obstacle: Obstacle,
+    pub obstacle_on_arrival: Obstacle,
     pub wait_state: WaitState<C>,
 }
 
@@ -170,12 +170,12 @@ impl<C> Waiter<C> {
     ///
     /// The client must have opted in, and must not be blocked. Its TTL must be at most `MAX_TTL_PER_KEEP` times
     /// `keep_ms`. A client that missed an earlier grant is excluded, since it may not be receiving messages.
-    pub(crate) fn announcement_channel(&self) -> Option<&Rc<[u8]>> {
-        let keep_ms = self.wait_state.between_retries()?.keep_ms;
+    pub(crate) fn usable_grant_channel(&self) -> Option<&Rc<[u8]>> {
+        let keep_ms = self.wait_state.kept_place_between_retries()?.keep_ms;
         if self.has_missed_grant || self.ttl.millis() > keep_ms.saturating_mul(MAX_TTL_PER_KEEP) {
             return None;
         }
-        self.wait_state.grant_channel()
+        self.wait_state.opted_in_grant_channel()
     }
 
     /// Returns the request's parameters, with the TTL that a grant at `now` would have.
@@ -184,13 +184,16 @@ impl<C> Waiter<C> {
     /// to collect the grant, and may have died. So it gets a [provisional lease](crate::unclaimed), whose TTL is at
     /// most the time left for that retry.
     pub fn as_acquire_granted_at(&self, now: MonotonicMillis, max_ttl: MaxTtl) -> Acquire<'_> {
-        let ttl = self.wait_state.between_retries().map_or(self.ttl, |kept| {
-            let left = kept.expires_at.0.saturating_sub(now.0);
-            let ms = self
-                .announcement_channel()
-                .map_or(left, |_| self.ttl.millis());
-            max_ttl.clamp(Ttl::clamped(ms))
-        });
+        let ttl = self
+            .wait_state
+            .kept_place_between_retries()
+            .map_or(self.ttl, |kept| {
+                let left = kept.expires_at.0.saturating_sub(now.0);
+                let ms = self
+                    .usable_grant_channel()
+                    .map_or(left, |_| self.ttl.millis());
+                max_ttl.clamp(Ttl::clamped(ms))
+            });
         Acquire {
             ttl,
             ..self.as_acquire()
@@ -202,7 +205,7 @@ impl<C> Waiter<C> {
         Acquire {
             owner: self.owner.as_owner(),
             ttl: self.ttl,
-            request_id: self.request_id.as_ref().map(RequestIdBuf::as_request),
+            request_id: self.request_id.as_ref().map(RequestIdBuf::as_request_id),
             mode: self.mode,
             earlier_token: None,
         }

@@ -97,7 +97,7 @@ impl ReplayCache {
         request: RequestId<'_>,
     ) -> Option<RecordedResult> {
         match self.find(lock, owner, RequestKey::Acquire(request))? {
-            RecordedResult::Acquire(token) if self.has_ended(lock, owner, token) => {
+            RecordedResult::Acquire(token) if self.was_hold_released(lock, owner, token) => {
                 Some(RecordedResult::End)
             }
             recorded => Some(recorded),
@@ -105,7 +105,7 @@ impl ReplayCache {
     }
 
     /// Whether the cache remembers that `owner` has released the hold with this token.
-    pub(crate) fn has_ended(&self, lock: Lock<'_>, owner: Owner<'_>, token: Token) -> bool {
+    pub(crate) fn was_hold_released(&self, lock: Lock<'_>, owner: Owner<'_>, token: Token) -> bool {
         self.find_by_hold(self.lock_and_owner_hash(lock, owner) ^ token.get())
             .is_some_and(|entry| entry.kind() == EntryKind::Released)
     }
@@ -122,7 +122,7 @@ impl ReplayCache {
         owner: Owner<'_>,
         token: Token,
     ) -> bool {
-        self.has_ended(lock, owner, token)
+        self.was_hold_released(lock, owner, token)
             && self
                 .find(lock, owner, RequestKey::ReleaseWithId(token))
                 .is_none()
@@ -164,7 +164,7 @@ impl ReplayCache {
                 HoldUpdate::NoLock,
             ]
             .into_iter()
-            .find(|done| value_of(*done) == value)
+            .find(|done| encode_hold_update(*done) == value)
             .map(RecordedResult::Release),
         }
     }
@@ -181,7 +181,7 @@ impl ReplayCache {
         let salt = self.lock_and_owner_hash(lock, owner);
         let (kind, value) = match recorded {
             RecordedResult::Acquire(token) => (EntryKind::Granted, token.get()),
-            RecordedResult::Release(done) => (EntryKind::Replied, value_of(done)),
+            RecordedResult::Release(done) => (EntryKind::Replied, encode_hold_update(done)),
             RecordedResult::End => (EntryKind::GaveUp, 0),
         };
         let request = self.hasher.hash_one((salt, subject));
@@ -286,7 +286,7 @@ impl ReplayCache {
     }
 }
 
-fn value_of(done: HoldUpdate) -> u64 {
+fn encode_hold_update(done: HoldUpdate) -> u64 {
     (done as i8).cast_unsigned().into()
 }
 
@@ -324,8 +324,8 @@ mod tests {
         let elsewhere = Lock { db: 1, ..LOCK };
         assert_eq!(replays.find_acquire(elsewhere, owner(), id(b"r")), None);
         replays.remember_released(LOCK, owner(), token(7), now);
-        assert!(replays.has_ended(LOCK, owner(), token(7)));
-        assert!(!replays.has_ended(LOCK, owner(), token(8)));
+        assert!(replays.was_hold_released(LOCK, owner(), token(7)));
+        assert!(!replays.was_hold_released(LOCK, owner(), token(8)));
         assert_eq!(
             replays.find_acquire(LOCK, owner(), id(b"r")),
             Some(RecordedResult::End)

@@ -30,7 +30,7 @@ pub struct Requester<'a> {
 
 impl<'a> Requester<'a> {
     /// A requester without a request id or a limit.
-    pub fn of(owner: Owner<'a>) -> Self {
+    pub fn for_owner(owner: Owner<'a>) -> Self {
         Self {
             owner,
             request_id: None,

@@ -1,6 +1,6 @@
 //! Limits on watches, which bound the memory and the time that clients can make the watchdog use.
 
-use super::{ClientId, Watch, WatchTable, keys_of_hold, renewals_per_1000_s};
+use super::{ClientId, Watch, WatchTable, renewals_per_1000_s, watch_keys_of_hold};
 use crate::fence::Token;
 use crate::lease::Ttl;
 use crate::name::{Lock, LockName};
@@ -21,7 +21,7 @@ pub struct WatchLimits {
     /// The maximum number of watches per ACL user.
     pub per_user: u64,
     /// The maximum number of renewals per second for one ACL user. A renewal of several permits counts as several.
-    pub renewals_per_user: u64,
+    pub user_renewals_per_second: u64,
     /// The minimum TTL of a `WATCHDOG` request (`lock.watchdog-min-ttl`). The shorter a lease, the more often it has to
     /// be renewed.
     pub min_ttl_ms: u64,
@@ -49,8 +49,8 @@ impl WatchTable {
                 None => more += 1,
             }
         }
-        self.check_counts(client, user, ttl, more)?;
-        self.check_rate(
+        self.check_watch_counts(client, user, ttl, more)?;
+        self.check_renewal_rate(
             user,
             (renewals_per_1000_s(ttl) * locks.len() as u64).saturating_sub(replaced),
         )
@@ -71,7 +71,7 @@ impl WatchTable {
             .and_then(|token| self.watches.get(&(lock.into(), token, client)))
             .filter(|watch| watch.user.name() == user.name())
             .map_or(0, Watch::renewal_rate);
-        self.check_rate(
+        self.check_renewal_rate(
             user,
             permits
                 .renewal_cost(renewals_per_1000_s(ttl))
@@ -88,8 +88,8 @@ impl WatchTable {
         permits: Permits,
         more: usize,
     ) -> Result<(), Refusal> {
-        self.check_counts(client, user, ttl, more)?;
-        self.check_rate(
+        self.check_watch_counts(client, user, ttl, more)?;
+        self.check_renewal_rate(
             user,
             permits.renewal_cost(renewals_per_1000_s(ttl)) * more as u64,
         )
@@ -104,14 +104,15 @@ impl WatchTable {
         self.watches.get(&(name, *token, client))
     }
 
-    fn check_rate(&self, user: &User, more: u64) -> Result<(), Refusal> {
-        if more > 0 && user.renewal_rate.get() + more > self.limits.renewals_per_user * 1_000 {
+    fn check_renewal_rate(&self, user: &User, more: u64) -> Result<(), Refusal> {
+        if more > 0 && user.renewal_rate.get() + more > self.limits.user_renewals_per_second * 1_000
+        {
             return Err(Refusal::TooManyWatches("lock.max-renewals-per-user"));
         }
         Ok(())
     }
 
-    fn check_counts(
+    fn check_watch_counts(
         &self,
         client: ClientId,
         user: &User,
@@ -132,7 +133,7 @@ impl WatchTable {
     }
 
     /// Fails if `MAX_WATCHERS` connections other than `client` already watch this hold.
-    pub fn check_watchers(
+    pub fn check_watcher_limit(
         &self,
         lock: Lock<'_>,
         token: Token,
@@ -140,7 +141,7 @@ impl WatchTable {
     ) -> Result<(), Refusal> {
         let watchers = self
             .watches
-            .range(keys_of_hold(lock, token))
+            .range(watch_keys_of_hold(lock, token))
             .take(MAX_WATCHERS);
         let others = watchers.filter(|((_, _, watcher), _)| *watcher != client);
         if others.count() == MAX_WATCHERS {

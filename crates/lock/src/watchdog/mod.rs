@@ -48,7 +48,7 @@ pub struct Watch {
     /// When the next renewal is due.
     renew_at: MonotonicMillis,
     /// Whether the next renewal retries one that the server refused.
-    is_retry: bool,
+    is_retrying_renewal: bool,
 }
 
 impl Watch {
@@ -62,7 +62,7 @@ impl Watch {
             user,
             max_hold_end: MonotonicMillis(0),
             renew_at: MonotonicMillis(0),
-            is_retry: false,
+            is_retrying_renewal: false,
         }
     }
 
@@ -73,8 +73,9 @@ impl Watch {
 
     /// Whether the lease may have expired because this renewal is late: an earlier attempt was refused, or the renewal
     /// has been due for at least two thirds of the TTL.
-    pub fn is_overdue(&self, now: MonotonicMillis) -> bool {
-        self.is_retry || now.0.saturating_sub(self.renew_at.0) >= 2 * period_ms(self.ttl)
+    pub fn lease_may_have_expired(&self, now: MonotonicMillis) -> bool {
+        self.is_retrying_renewal
+            || now.0.saturating_sub(self.renew_at.0) >= 2 * renewal_period_ms(self.ttl)
     }
 
     /// Returns the new deadline, `Ok(None)` if the lease needs no extension, or `Err` if the hold is lost. `state` must
@@ -101,22 +102,22 @@ impl Watch {
 pub struct HoldLost;
 
 /// When the next renewal is due: a third of the TTL after `now`.
-fn next_due(ttl: Ttl, now: MonotonicMillis) -> MonotonicMillis {
-    MonotonicMillis(now.0.saturating_add(period_ms(ttl)))
+fn next_renewal_time(ttl: Ttl, now: MonotonicMillis) -> MonotonicMillis {
+    MonotonicMillis(now.0.saturating_add(renewal_period_ms(ttl)))
 }
 
-fn period_ms(ttl: Ttl) -> u64 {
+fn renewal_period_ms(ttl: Ttl) -> u64 {
     (ttl.millis() / 3).max(1)
 }
 
 /// How many times per 1,000 seconds the watchdog renews a lease with this TTL. An integer rate per second would be too
 /// coarse for long leases.
 fn renewals_per_1000_s(ttl: Ttl) -> u64 {
-    1_000_000_u64.div_ceil(period_ms(ttl))
+    1_000_000_u64.div_ceil(renewal_period_ms(ttl))
 }
 
 /// The range of `WatchKey`s that covers all watches on one hold.
-fn keys_of_hold(lock: Lock<'_>, token: Token) -> RangeInclusive<WatchKey> {
+fn watch_keys_of_hold(lock: Lock<'_>, token: Token) -> RangeInclusive<WatchKey> {
     let name = LockName::from(lock);
     (name.clone(), token, ClientId(0))..=(name, token, ClientId(u64::MAX))
 }
@@ -173,7 +174,7 @@ impl WatchTable {
     pub fn start(&mut self, lock: LockName, client: ClientId, watch: Watch, now: MonotonicMillis) {
         let watch = Watch {
             max_hold_end: MonotonicMillis(now.0.saturating_add(self.limits.max_hold_ms)),
-            renew_at: next_due(watch.ttl, now),
+            renew_at: next_renewal_time(watch.ttl, now),
             ..watch
         };
         let key = (lock, watch.token, client);
@@ -201,7 +202,7 @@ impl WatchTable {
         now: MonotonicMillis,
     ) {
         let soon = MonotonicMillis(now.0.saturating_add((left_ms / 3).max(1)));
-        self.advance_renewals(lock, token, soon, false);
+        self.bring_renewals_forward(lock, token, soon, false);
     }
 
     /// Schedules a retry within `in_ms`, after the server refused a renewal.
@@ -213,18 +214,18 @@ impl WatchTable {
         now: MonotonicMillis,
     ) {
         let soon = MonotonicMillis(now.0.saturating_add(in_ms.max(1)));
-        self.advance_renewals(lock, token, soon, true);
+        self.bring_renewals_forward(lock, token, soon, true);
     }
 
-    fn advance_renewals(
+    fn bring_renewals_forward(
         &mut self,
         lock: Lock<'_>,
         token: Token,
         soon: MonotonicMillis,
         is_retry: bool,
     ) {
-        for (key, watch) in self.watches.range_mut(keys_of_hold(lock, token)) {
-            watch.is_retry |= is_retry;
+        for (key, watch) in self.watches.range_mut(watch_keys_of_hold(lock, token)) {
+            watch.is_retrying_renewal |= is_retry;
             if soon < watch.renew_at {
                 self.by_renewal_time.remove(&(watch.renew_at, key.clone()));
                 watch.renew_at = soon;
@@ -240,7 +241,7 @@ impl WatchTable {
         };
         let keys: Vec<WatchKey> = self
             .watches
-            .range(keys_of_hold(lock, token))
+            .range(watch_keys_of_hold(lock, token))
             .map(|(key, _)| key.clone())
             .collect();
         for key in keys {
@@ -276,19 +277,19 @@ impl WatchTable {
     }
 
     /// Stops all renewals after a demotion to replica, and schedules every connection that has a watch to be closed.
-    pub fn stop_all(&mut self) {
+    pub fn stop_all_on_demotion(&mut self) {
         self.clients_to_close.extend(self.by_client.keys());
         self.stopped.extend(self.by_client.drain());
     }
 
-    /// The next connection to close after [`stop_all`](Self::stop_all).
+    /// The next connection to close after [`stop_all_on_demotion`](Self::stop_all_on_demotion).
     pub fn take_client_to_close(&mut self) -> Option<ClientId> {
         self.clients_to_close.pop()
     }
 
     /// The open connections that watch a hold.
     pub fn watchers(&self, lock: Lock<'_>, token: Token) -> Vec<ClientId> {
-        let watches = self.watches.range(keys_of_hold(lock, token));
+        let watches = self.watches.range(watch_keys_of_hold(lock, token));
         watches
             .map(|((_, _, client), _)| *client)
             .filter(|client| self.by_client.contains_key(client))
@@ -353,8 +354,8 @@ impl WatchTable {
             .renewal_rate
             .update(|sum| sum + watch.renewal_rate() - before);
         let as_due = watch.clone();
-        watch.renew_at = next_due(watch.ttl, now);
-        watch.is_retry = false;
+        watch.renew_at = next_renewal_time(watch.ttl, now);
+        watch.is_retrying_renewal = false;
         self.by_renewal_time.insert((watch.renew_at, key.clone()));
         Some((key.0, as_due, DueAction::Renewal))
     }

@@ -35,7 +35,7 @@ fn table(max_hold_ms: u64) -> WatchTable {
         limits: WatchLimits {
             per_client: 2,
             per_user: 3,
-            renewals_per_user: 100_000,
+            user_renewals_per_second: 100_000,
             min_ttl_ms: 10,
             max_hold_ms,
         },
@@ -150,7 +150,7 @@ fn check_room_enforces_max_watches_per_client_and_per_user() {
     assert_eq!(room(&table, 3, 10, 2), Ok(()));
     add(&mut table, 3, 3);
     assert_eq!(room(&table, 4, 10, 2), full("lock.max-watches-per-user"));
-    table.stop_all();
+    table.stop_all_on_demotion();
     table.remove_stopped(10);
     assert_eq!(room(&table, 4, 10, 2), Ok(()));
 }
@@ -255,7 +255,7 @@ proptest! {
     #[test]
     fn renewal_is_due_after_a_third_of_the_ttl(ttl in 1..100_000i64, now in 0..1_000_000u64) {
         let ttl_ms = Ttl::from_millis(ttl).expect("in range");
-        let due = next_due(ttl_ms, MonotonicMillis(now)).0;
+        let due = next_renewal_time(ttl_ms, MonotonicMillis(now)).0;
         let third = (ttl.unsigned_abs() / 3).max(1);
         prop_assert_eq!(due, now + third);
     }
@@ -275,7 +275,7 @@ proptest! {
                     table.start(lock(number), ClientId(client), watch(ttl), now);
                     list.retain(|entry| (entry.0, entry.1) != (number, client));
                     let ttl_ms = Ttl::from_millis(ttl).expect("in range");
-                    list.push((number, client, next_due(ttl_ms, now).0, ttl));
+                    list.push((number, client, next_renewal_time(ttl_ms, now).0, ttl));
                 }
                 2 => {
                     table.end_watches_of_hold(lock(number).as_lock(), Some(token()));
@@ -295,7 +295,7 @@ proptest! {
             for entry in list.iter_mut().filter(|entry| entry.2 <= now) {
                 expected.push(entry.0);
                 let ttl_ms = Ttl::from_millis(entry.3).expect("in range");
-                entry.2 = next_due(ttl_ms, MonotonicMillis(now)).0;
+                entry.2 = next_renewal_time(ttl_ms, MonotonicMillis(now)).0;
             }
             taken.sort_unstable();
             expected.sort_unstable();

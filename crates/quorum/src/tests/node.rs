@@ -143,7 +143,7 @@ impl Node {
         let attempt = attempt_of(message);
         let ballot = Ballot::new(owner, ttl, attempt, sender.is_shared);
         let requester = match message {
-            Message::Renew { .. } | Message::Release { .. } => Requester::of(owner),
+            Message::Renew { .. } | Message::Release { .. } => Requester::for_owner(owner),
             _ => ballot.as_acquire().requester(),
         };
         let key = self.key.clone();

@@ -165,7 +165,7 @@ fn play(key: &mut Key, fence: &mut TokenGenerator, node: &mut Node, step: &Step,
     let state = before.state(step.owner, request);
     assert_eq!(ballot.as_acquire().requester().request_id, request);
     let found = found(&state, now);
-    let of_owner = before.state(step.owner, Requester::of(owner).request_id);
+    let of_owner = before.state(step.owner, Requester::for_owner(owner).request_id);
     let found_by_owner = Found {
         state: &of_owner,
         ..found

@@ -5,7 +5,7 @@
 
 use crate::deadlock::MAX_STEPS;
 use crate::delivery::{Grant, WaitResult};
-use crate::engine::{Caller, Engine, Outcome, Request, Timeout, Wait};
+use crate::engine::{AcquireOutcome, Caller, Engine, Request, Timeout, Wait};
 use crate::fence::Token;
 use crate::keyspace::Keyspace;
 use crate::lease::{Deadline, Ttl};
@@ -237,11 +237,11 @@ impl Caller for TestCaller<'_> {
         ClientId(self.id.into())
     }
 
-    fn with_user<R>(&self, look: impl FnOnce(&[u8]) -> R) -> R {
+    fn with_user_name<R>(&self, look: impl FnOnce(&[u8]) -> R) -> R {
         look(b"default")
     }
 
-    fn is_in_acl(&self, _user: &[u8]) -> bool {
+    fn is_user_in_acl(&self, _user: &[u8]) -> bool {
         true
     }
 
@@ -287,7 +287,7 @@ struct Server {
 impl Default for Server {
     fn default() -> Self {
         let mut engine = Engine::default();
-        engine.limits = LIMITS;
+        engine.wait_limits = LIMITS;
         Self {
             engine,
             keys: MemoryKeyspace::default(),
@@ -305,7 +305,7 @@ impl Server {
         params: &Params,
         token: Option<Token>,
         now: Now,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<AcquireOutcome, Refusal> {
         let (request, channel) = (params.request.map(|id| [id]), id.to_be_bytes());
         let request = Request {
             acquire: Acquire {
@@ -346,10 +346,10 @@ impl Server {
 
     fn ask(&mut self, id: u32, params: &Params, now: Now) -> Reply {
         match self.acquire(id, params, None, now) {
-            Ok(Outcome::Granted(_)) => Reply::Granted,
-            Ok(Outcome::Busy) => Reply::Busy,
-            Ok(Outcome::Queued) => Reply::Queued,
-            Ok(Outcome::Blocked) => Reply::Waits,
+            Ok(AcquireOutcome::Granted(_)) => Reply::Granted,
+            Ok(AcquireOutcome::Busy) => Reply::Busy,
+            Ok(AcquireOutcome::Queued) => Reply::Queued,
+            Ok(AcquireOutcome::Blocked) => Reply::Waits,
             Err(Refusal::Deadlock(_)) => Reply::Deadlock,
             Err(Refusal::QueueFull(_) | Refusal::TooManyOwnerWaits) => Reply::QueueFull,
             Err(Refusal::Ended) => Reply::Ended,
@@ -382,9 +382,11 @@ impl Server {
     /// Microseconds until the engine's timer should fire, or `None` if no work is scheduled.
     fn next_due(&self, now: Now) -> Option<u64> {
         let wakeup = self.engine.next_wakeup();
-        let expiry = wakeup.expiry.map(|at| at.0.saturating_sub(now.wall.0));
+        let expiry = wakeup
+            .wall_deadline
+            .map(|at| at.0.saturating_sub(now.wall.0));
         let monotonic = wakeup
-            .monotonic
+            .monotonic_deadline
             .map(|at| at.0.saturating_sub(now.monotonic.0));
         let at_once = wakeup.at_once.then_some(0);
         expiry.into_iter().chain(monotonic).chain(at_once).min()
@@ -945,7 +947,7 @@ impl Pair {
                 let reply = self.server.ask(id, &params, now);
                 // Some histories lower the step limit of the deadlock search, so the engine may miss a deadlock. In
                 // those histories, the model searches only to confirm a deadlock that the engine reported.
-                let is_short = self.server.engine.max_search_steps < MAX_STEPS;
+                let is_short = self.server.engine.max_deadlock_search_steps < MAX_STEPS;
                 let gives_up = is_short && reply != Reply::Deadlock;
                 prop_assert_eq!(reply, self.model.ask(id, params, gives_up));
             }
@@ -1038,10 +1040,10 @@ impl Pair {
                     } else {
                         waiters.remove(place);
                     }
-                    let gone = self.server.engine.on_client_gone(id, now);
+                    let gone = self.server.engine.detach_blocked_client(id, now);
                     let gone = gone.map(|(client, is_kept)| (client.id, is_kept));
                     prop_assert_eq!(gone, Some((id, is_kept)));
-                    prop_assert!(self.server.engine.on_client_gone(id, now).is_none());
+                    prop_assert!(self.server.engine.detach_blocked_client(id, now).is_none());
                 }
             }
             Op::Pass(ms) => {
@@ -1119,7 +1121,7 @@ impl Pair {
             prop_assert!(may_be_free || !self.model.of(lock).is_empty());
             let holders = self.model.of(lock);
             for name in OWNERS {
-                let requester = crate::rules::Requester::of(owner(name));
+                let requester = crate::rules::Requester::for_owner(owner(name));
                 let lock = Lock {
                     db: 0,
                     key: &[lock],
@@ -1151,7 +1153,7 @@ fn check_with_steps(
     max_search_steps: usize,
 ) -> Result<(), TestCaseError> {
     let mut pair = Pair::default();
-    pair.server.engine.max_search_steps = max_search_steps;
+    pair.server.engine.max_deadlock_search_steps = max_search_steps;
     pair.model.wall = 1_000_000;
     let start = pair.now().monotonic.as_millis();
     pair.server.engine.max_ttl.set(MAX_TTL, start);
@@ -1161,8 +1163,8 @@ fn check_with_steps(
         pair.compare()?;
     }
     // Removing all waiters must leave the wait table empty.
-    while pair.server.engine.waits.take_any().is_some() {}
-    prop_assert!(pair.server.engine.waits.has_no_entries());
+    while pair.server.engine.waits.take_oldest().is_some() {}
+    prop_assert!(pair.server.engine.waits.are_all_indexes_empty());
     Ok(())
 }
 

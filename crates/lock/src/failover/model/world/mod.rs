@@ -371,14 +371,14 @@ impl World {
             position: server.data.position(),
             acknowledged_offsets: server.acks.iter().flatten().map(|ack| ack.offset).collect(),
             needed_replicas: self.layout.servers / 2,
-            has_needed_replicas: server.has_majority,
+            is_min_replicas_met: server.has_majority,
             is_in_cluster: self.layout.is_cluster,
         };
         server.quiet.doubt = server
             .failover
             .isolation
             .update_doubt(&seen, || timing, now);
-        server.asks_replicas = server.quiet.doubt.is_some() && seen.has_enough_connections();
+        server.asks_replicas = server.quiet.doubt.is_some() && seen.has_enough_online_replicas();
         if server.quiet.doubt.is_none() && server.has_majority {
             let mut offsets = seen.acknowledged_offsets;
             offsets.sort_unstable();
@@ -405,7 +405,7 @@ impl World {
 
     pub(super) fn renews(&self, at: usize) -> bool {
         let server = &self.servers[at];
-        server.has_majority && !server.quiet.is_unconfirmed(self.now(at))
+        server.has_majority && !server.quiet.is_primary_role_unconfirmed(self.now(at))
     }
 
     fn lock(&self, at: usize) -> Option<Token> {

@@ -27,7 +27,7 @@ impl World {
         server.data.history = self.histories;
         server.failover.isolation.begin_as_primary();
         if self.layout.unprotected != Some(at) {
-            server.quiet.begin_suspended(TTL + LAG);
+            server.quiet.begin_with_pending_countdown(TTL + LAG);
         }
     }
 
@@ -139,7 +139,7 @@ impl World {
         self.servers[at].data = data;
         self.begin_history(at);
         if !was_quiet && trusts_own_aof(self.timing().needed_replicas, self.layout.is_cluster) {
-            self.servers[at].quiet.end();
+            self.servers[at].quiet.cancel_countdown();
         }
         self.count_replicas(at);
         // A cluster node does not serve right after its start, so its clock passes the tokens that it has forgotten.
@@ -186,7 +186,7 @@ impl World {
             .verify_proof(&proof, new, &mut server.fence, now)
             .is_ok()
         {
-            server.quiet.end();
+            server.quiet.cancel_countdown();
             self.accepted_proofs += 1;
             // Assumption: with three or more servers, two replicas have connected to the new primary by now. Otherwise
             // it could conclude that there are only two servers, and not check later whether it has been replaced.

@@ -29,9 +29,9 @@ fn expired_lock_whose_key_still_exists_is_rechecked_once_per_timer_run() {
 /// Creates a server with 101 contended locks. The lease of the last one expires first.
 fn with_many_queues() -> Server {
     let mut server = Server::default();
-    server.engine.limits.total = 1_000;
-    server.engine.limits.blocked = 1_000;
-    server.engine.limits.per_user = 1_000;
+    server.engine.wait_limits.total = 1_000;
+    server.engine.wait_limits.blocked = 1_000;
+    server.engine.wait_limits.per_user = 1_000;
     for lock in 0..=100 {
         let of = |owner, wait_kind| Params {
             locks: vec![lock],
@@ -80,9 +80,9 @@ fn release_of_many_locks_hands_them_over_in_batches() {
     const COUNT: u8 = 100;
     for readers in [1, 3] {
         let mut server = Server::default();
-        server.engine.limits.total = 1_000;
-        server.engine.limits.blocked = 1_000;
-        server.engine.limits.per_user = 1_000;
+        server.engine.wait_limits.total = 1_000;
+        server.engine.wait_limits.blocked = 1_000;
+        server.engine.wait_limits.per_user = 1_000;
         for lock in 0..COUNT {
             let of = |owner, mode, wait_kind| Params {
                 locks: vec![lock],
@@ -129,13 +129,13 @@ fn waiters_for_1000_permits_each_are_granted_in_separate_batches() {
 #[test]
 fn many_waiting_readers_are_granted_in_batches_and_in_order() {
     let mut server = Server::default();
-    server.engine.limits = WaitLimits {
+    server.engine.wait_limits = WaitLimits {
         total: 1_000,
         per_lock: 1_000,
         ..LIMITS
     };
-    server.engine.limits.blocked = 1_000;
-    server.engine.limits.per_user = 1_000;
+    server.engine.wait_limits.blocked = 1_000;
+    server.engine.wait_limits.per_user = 1_000;
     assert_eq!(
         server.ask(0, &params("a", WaitKind::No), at(0)),
         Reply::Granted

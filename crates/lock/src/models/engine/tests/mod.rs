@@ -36,7 +36,7 @@ fn params(owner: &'static str, wait_kind: WaitKind) -> Params {
 /// A server without limits on waiters or watches.
 fn roomy() -> Server {
     let mut server = Server::default();
-    server.engine.limits = WaitLimits {
+    server.engine.wait_limits = WaitLimits {
         total: 1_000,
         per_lock: 1_000,
         per_user: 1_000,
@@ -83,7 +83,7 @@ impl Server {
         server.engine.watches.limits = WatchLimits {
             per_client: 100,
             per_user: 100,
-            renewals_per_user: 100_000,
+            user_renewals_per_second: 100_000,
             min_ttl_ms: 1,
             max_hold_ms: 10_000,
         };
@@ -94,7 +94,7 @@ impl Server {
     #[track_caller]
     fn hold(&mut self, params: &Params, now: Now) -> Token {
         match self.acquire(0, params, None, now) {
-            Ok(Outcome::Granted(token)) => token,
+            Ok(AcquireOutcome::Granted(token)) => token,
             other => panic!("{params:?}: {other:?}"),
         }
     }

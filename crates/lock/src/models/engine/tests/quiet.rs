@@ -34,7 +34,7 @@ impl Pause {
         };
         match self {
             Self::Countdown => engine.quiet.begin(until.0, 0, MonotonicMillis(0)),
-            Self::Suspended => engine.quiet.begin_suspended(until.0),
+            Self::Suspended => engine.quiet.begin_with_pending_countdown(until.0),
             Self::Stall => engine.quiet.heartbeat(true, long_ago),
             Self::Unconfirmed => engine.set_doubt(Some(Doubt::Unconfirmed)),
             Self::Replaced => engine.set_doubt(Some(Doubt::Replaced { until })),
@@ -241,7 +241,7 @@ fn queued_request_does_not_claim_its_grant_during_any_pause() {
         let claim = server.acquire(1, &queued, None, at(2));
         let expected = match pause {
             Pause::Unconfirmed => Err(Refusal::Unconfirmed),
-            _ => Ok(Outcome::Queued),
+            _ => Ok(AcquireOutcome::Queued),
         };
         assert_eq!(claim, expected, "{pause:?}");
         assert_eq!(server.lease_end(), Some(50), "{pause:?}");
@@ -281,7 +281,7 @@ fn reentry_with_a_token_is_refused_only_while_the_primary_is_unconfirmed() {
         let expected = if pause.refuses_renewals() {
             (Err(Refusal::Unconfirmed), Some(10))
         } else {
-            (Ok(Outcome::Granted(token)), Some(15))
+            (Ok(AcquireOutcome::Granted(token)), Some(15))
         };
         assert_eq!((outcome, server.lease_end()), expected, "{pause:?}");
     }
@@ -300,9 +300,9 @@ fn reentry_with_the_token_of_an_ended_hold_gets_nothing_during_a_quiet_time() {
     server.hold(&request, at(1));
     Pause::Countdown.begin(&mut server);
     let reenter = |server: &mut Server| server.acquire(1, &request, Some(ended), at(2));
-    assert_eq!(reenter(&mut server), Ok(Outcome::Busy));
+    assert_eq!(reenter(&mut server), Ok(AcquireOutcome::Busy));
     assert_eq!(server.release(0, "a", at(2)), HoldUpdate::Applied);
-    assert_eq!(reenter(&mut server), Ok(Outcome::Busy));
+    assert_eq!(reenter(&mut server), Ok(AcquireOutcome::Busy));
     assert!(server.keys.keys.is_empty());
 }
 

@@ -71,8 +71,8 @@ fn undelivered_grant_does_not_shorten_the_lease_of_a_reentry() {
 #[test]
 fn undelivered_grant_is_kept_once_a_retry_has_received_it() {
     let mut server = Server::default();
-    server.engine.limits.total = 100;
-    server.engine.limits.per_lock = 100;
+    server.engine.wait_limits.total = 100;
+    server.engine.wait_limits.per_lock = 100;
     assert_eq!(
         server.ask(0, &params("a", WaitKind::No), at(0)),
         Reply::Granted

@@ -89,7 +89,11 @@ fn tokens_rise_over_a_restart_with_a_clock_that_was_set_back() {
     );
     server.engine = Engine::default();
     assert_eq!(server.release(0, "a", at(0)), HoldUpdate::Applied);
-    let next = server.engine.fence.mint(at(0).wall).expect("in range");
+    let next = server
+        .engine
+        .token_generator
+        .mint(at(0).wall)
+        .expect("in range");
     assert!(next.get() > at(5).wall.0);
 }
 
@@ -117,7 +121,7 @@ fn nothing_is_granted_while_the_server_refuses_writes() {
 #[test]
 fn demotion_removes_all_waiters() {
     let mut server = Server::default();
-    server.engine.limits.per_user = 2;
+    server.engine.wait_limits.per_user = 2;
     assert_eq!(
         server.ask(1, &params("a", WaitKind::No), at(0)),
         Reply::Granted
@@ -145,7 +149,7 @@ fn demotion_removes_all_waiters() {
 #[test]
 fn request_is_queued_without_blocking_when_too_many_clients_are_blocked() {
     let mut server = Server::default();
-    server.engine.limits.blocked = 1;
+    server.engine.wait_limits.blocked = 1;
     assert_eq!(
         server.ask(1, &params("a", WaitKind::No), at(0)),
         Reply::Granted
@@ -167,7 +171,7 @@ fn request_is_queued_without_blocking_when_too_many_clients_are_blocked() {
 #[test]
 fn owner_can_queue_at_most_100_requests_for_one_lock() {
     let mut server = Server::default();
-    server.engine.limits = WaitLimits {
+    server.engine.wait_limits = WaitLimits {
         total: 1_000,
         per_lock: 1_000,
         per_user: 1_000,

@@ -13,7 +13,7 @@ fn a_watched_lease_is_renewed_until_its_release() {
     server.engine.watches.limits = WatchLimits {
         per_client: 1,
         per_user: 1,
-        renewals_per_user: 100_000,
+        user_renewals_per_second: 100_000,
         min_ttl_ms: 1,
         max_hold_ms: 1_000,
     };
@@ -68,7 +68,7 @@ fn watchdog_refuses_more_than_100_connections_for_one_hold() {
     server.engine.watches.limits = WatchLimits {
         per_client: 1,
         per_user: 1_000,
-        renewals_per_user: 100_000,
+        user_renewals_per_second: 100_000,
         min_ttl_ms: 1,
         max_hold_ms: 10_000,
     };
@@ -92,7 +92,7 @@ fn watchdog_renews_while_closed_connections_are_cleaned_up() {
     server.engine.watches.limits = WatchLimits {
         per_client: 100,
         per_user: 10_000,
-        renewals_per_user: 100_000,
+        user_renewals_per_second: 100_000,
         min_ttl_ms: 1,
         max_hold_ms: 10_000,
     };
@@ -125,7 +125,7 @@ fn has_due_work_stays_true_until_all_due_renewals_are_done() {
     server.engine.watches.limits = WatchLimits {
         per_client: 100,
         per_user: 100,
-        renewals_per_user: 100_000,
+        user_renewals_per_second: 100_000,
         min_ttl_ms: 1,
         max_hold_ms: 1_000,
     };
@@ -154,7 +154,7 @@ fn hand_over_refuses_a_waiter_over_max_watches_per_user() {
     server.engine.watches.limits = WatchLimits {
         per_client: 10,
         per_user: 2,
-        renewals_per_user: 100_000,
+        user_renewals_per_second: 100_000,
         min_ttl_ms: 1,
         max_hold_ms: 1_000,
     };
@@ -191,7 +191,7 @@ fn watchdog_renews_one_holder_per_timer_run_if_each_has_1000_permits() {
     server.engine.watches.limits = WatchLimits {
         per_client: 1,
         per_user: 100,
-        renewals_per_user: 100_000,
+        user_renewals_per_second: 100_000,
         min_ttl_ms: 1,
         max_hold_ms: 10_000,
     };
@@ -215,7 +215,7 @@ fn permits_granted_to_a_waiter_count_against_max_renewals_per_user() {
     server.engine.watches.limits = WatchLimits {
         per_client: 1,
         per_user: 100,
-        renewals_per_user: 300,
+        user_renewals_per_second: 300,
         min_ttl_ms: 1,
         max_hold_ms: 10_000,
     };
