@@ -36,9 +36,9 @@ pub(crate) struct StartupConfig {
     pub(super) directives: Vec<Directive>,
     /// The names of the sources that could not be read.
     pub(super) unreadable_sources: Vec<String>,
-    /// Whether an `include` with a relative wildcard matched no file. It may have matched some in the directory in
-    /// which the server started.
-    pub(super) may_miss_includes: bool,
+    /// Whether an `include` has a relative path. A later `dir` changes the working directory, so that path may now lead
+    /// to other files than it did at startup.
+    pub(super) has_relative_include: bool,
     files_read: usize,
 }
 
@@ -91,7 +91,7 @@ impl StartupConfig {
     }
 
     /// Like [`Self::value`], but reads only the file that `CONFIG REWRITE` changes.
-    pub(crate) fn rewritten_value(&self, name: &str) -> Option<&str> {
+    pub(crate) fn main_file_value(&self, name: &str) -> Option<&str> {
         let is_it = |line: &&Directive| line.name == name && line.origin == Origin::MainFile;
         let last = self.directives.iter().rfind(is_it)?;
         last.values.first().map(String::as_str)
@@ -105,9 +105,8 @@ impl StartupConfig {
         match words.first() {
             Some(pattern) if name == "include" => {
                 let pattern = Path::new(pattern);
-                let paths = expand_include_pattern(pattern);
-                self.may_miss_includes |= paths.is_empty() && pattern.is_relative();
-                for path in paths {
+                self.has_relative_include |= pattern.is_relative();
+                for path in expand_include_pattern(pattern) {
                     self.add_file(&path, Origin::IncludedFile);
                 }
             }
@@ -121,7 +120,10 @@ impl StartupConfig {
 
     fn add_file(&mut self, path: &Path, origin: Origin) {
         self.files_read += 1;
-        let Some(text) = (self.files_read <= MAX_FILES).then(|| text(path)).flatten() else {
+        let Some(text) = (self.files_read <= MAX_FILES)
+            .then(|| read_regular_file(path))
+            .flatten()
+        else {
             self.unreadable_sources.push(path.display().to_string());
             return;
         };
@@ -133,7 +135,7 @@ impl StartupConfig {
     }
 }
 
-fn text(path: &Path) -> Option<String> {
+fn read_regular_file(path: &Path) -> Option<String> {
     // Read only regular files, since opening a pipe would block.
     if !path.is_file() {
         return None;
