@@ -35,6 +35,8 @@ import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 import org.springframework.scheduling.annotation.Async;
+import org.springframework.scheduling.annotation.EnableScheduling;
+import org.springframework.scheduling.annotation.Scheduled;
 import org.springframework.transaction.annotation.EnableTransactionManagement;
 import org.springframework.transaction.annotation.Transactional;
 
@@ -552,6 +554,10 @@ class WithLockStartUpTest {
         public void send(List<Mono<String>> all) {}
 
         public void send(String one) {}
+
+        public List<Mono<String>> getPending() {
+            return List.of();
+        }
     }
 
     public static class InheritsSend extends Sender {}
@@ -568,6 +574,29 @@ class WithLockStartUpTest {
             context.registerBeanDefinition("sender", new RootBeanDefinition(type));
             start(Map.of(), WithLockAutoConfiguration.class);
             assertEquals(type, context.getBean("sender").getClass());
+        }
+    }
+
+    static class Nightly {
+        @Scheduled(cron = "${absent}")
+        public void run() {}
+    }
+
+    @EnableScheduling
+    static class OnDemand extends Nightly {
+        @Autowired OnDemand self;
+
+        @Override
+        @WithLock("k")
+        public void run() {}
+    }
+
+    @Test
+    void anOverriddenScheduleInACycleIsIgnored() {
+        context.registerBean("strict", PropertySourcesPlaceholderConfigurer.class);
+        try (Warnings warnings = new Warnings()) {
+            start(Map.of(), MemoryServerConfiguration.class, OnDemand.class);
+            assertEquals(0, warnings.count("circular reference"));
         }
     }
 

@@ -2,6 +2,7 @@ package io.github.redislock.internal.api.annotation;
 
 import io.github.redislock.internal.runtime.Log;
 
+import org.springframework.beans.PropertyValues;
 import org.springframework.beans.factory.config.SmartInstantiationAwareBeanPostProcessor;
 import org.springframework.beans.factory.support.AbstractBeanFactory;
 import org.springframework.context.ApplicationListener;
@@ -32,6 +33,15 @@ final class CircularReferences implements SmartInstantiationAwareBeanPostProcess
 
     CircularReferences(AbstractBeanFactory beans) {
         this.beans = beans;
+    }
+
+    /**
+     * Spring 5's default makes it introspect every bean, which fails if a generic getter names an
+     * absent class.
+     */
+    @Override
+    public PropertyValues postProcessProperties(PropertyValues values, Object bean, String name) {
+        return values;
     }
 
     /** Spring calls this once for a bean that is requested during its own creation. */
@@ -77,7 +87,10 @@ final class CircularReferences implements SmartInstantiationAwareBeanPostProcess
     private boolean registersMethod(MergedAnnotation<?> annotation) {
         Class<?> type = annotation.getType();
         if (type.equals(Scheduled.class)) {
-            return hasPostProcessor(type.getName()) && !isDisabled(annotation);
+            // An overriding method does not inherit a schedule.
+            return annotation.getAggregateIndex() == 0
+                    && hasPostProcessor(type.getName())
+                    && !isDisabled(annotation);
         }
         if (type.getName().startsWith(INTEGRATION)) {
             // Spring Integration 5 has the second name.
