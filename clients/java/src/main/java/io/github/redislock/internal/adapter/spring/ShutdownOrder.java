@@ -59,9 +59,7 @@ public final class ShutdownOrder implements DisposableBean {
     @Override
     public void destroy() {
         Set<String> postponed = withDependencies(connections.stream());
-        Set<String> pinned =
-                withDependencies(
-                        postponed.stream().filter(name -> runsTasks(beans.getSingleton(name))));
+        Set<String> pinned = withDependencies(postponed.stream().filter(this::keepsItsPlace));
         postponed.removeAll(pinned);
 
         List<String> others = new ArrayList<>();
@@ -124,9 +122,16 @@ public final class ShutdownOrder implements DisposableBean {
     }
 
     /**
-     * Such a bean must keep its place. An executor's tasks use beans that it does not depend on,
-     * and the destroy method of an {@code @Async} bean may stop a task that an executor waits for.
+     * An executor's tasks use beans that it does not depend on. The destroy method of a bean that
+     * has or calls an {@code @Async} method may submit a task, or stop one that an executor waits
+     * for. A connection factory's destroy method does neither.
      */
+    private boolean keepsItsPlace(String name) {
+        Set<String> used =
+                connections.contains(name) ? Set.of(name) : withDependencies(Stream.of(name));
+        return used.stream().map(beans::getSingleton).anyMatch(ShutdownOrder::runsTasks);
+    }
+
     private static boolean runsTasks(Object bean) {
         return bean instanceof Executor
                 || bean instanceof TaskScheduler

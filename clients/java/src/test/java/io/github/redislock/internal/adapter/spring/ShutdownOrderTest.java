@@ -3,7 +3,9 @@ package io.github.redislock.internal.adapter.spring;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
 import org.junit.jupiter.api.Test;
+import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.beans.factory.support.DefaultListableBeanFactory;
+import org.springframework.scheduling.annotation.AsyncAnnotationAdvisor;
 
 import java.util.ArrayList;
 import java.util.List;
@@ -37,6 +39,21 @@ class ShutdownOrderTest {
         createLocks(true);
         beans.destroySingletons();
         assertEquals(List.of("locks", "executor", "factory", "pinned", "database"), destroyed);
+    }
+
+    /** The bean {@code async} has no destroy method, and no dependency on its executor. */
+    @Test
+    void aDependencyThatCallsAnAsyncBeanIsDestroyedBeforeTheExecutor() {
+        create("executor");
+        ProxyFactory async = new ProxyFactory(new ArrayList<>());
+        async.addAdvisor(new AsyncAnnotationAdvisor());
+        beans.registerSingleton("async", async.getProxy());
+        create("caller", "async");
+        create("scheduler");
+        create("factory", "caller");
+        createLocks(true);
+        beans.destroySingletons();
+        assertEquals(List.of("locks", "scheduler", "factory", "caller", "executor"), destroyed);
     }
 
     @Test
