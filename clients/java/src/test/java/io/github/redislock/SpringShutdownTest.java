@@ -292,6 +292,8 @@ class SpringShutdownTest {
         @Override
         public void destroy() throws InterruptedException {
             export.run(work);
+            // Spring closes RedisLocks next, which fails an acquisition that is still in flight.
+            work.started.await();
         }
     }
 
