@@ -14,15 +14,15 @@ use std::ffi::CStr;
 /// changes.
 pub(crate) struct Subscriptions {
     /// Events that can free a lock or change its TTL.
-    lock_events: Subscription,
+    keyspace_events: Subscription,
     /// Client disconnects. This adds overhead to every connect and disconnect.
     disconnects: Subscription,
     /// Removed and overwritten keys. Available since Redis 7.2.
-    key_changes: Subscription,
+    key_removals_and_overwrites: Subscription,
     /// Event loop events, which the server sends before and after it sleeps.
     event_loop: Subscription,
     /// Whether this Valkey version can leave a client in the wrong database after a module receives a keyspace event.
-    /// If so, the `key_changes` subscription is used instead of most keyspace events.
+    /// If so, the `key_removals_and_overwrites` subscription is used instead of most keyspace events.
     pub(crate) has_db_switch_bug: bool,
 }
 
@@ -44,9 +44,9 @@ pub(crate) struct NeededSubscriptions {
 impl Default for Subscriptions {
     fn default() -> Self {
         Self {
-            lock_events: Subscription::new(&LOCKS),
+            keyspace_events: Subscription::new(&LOCKS),
             disconnects: Subscription::new(&[Topic::Clients]),
-            key_changes: Subscription::new(&[Topic::Keys]),
+            key_removals_and_overwrites: Subscription::new(&[Topic::Keys]),
             event_loop: Subscription::new(&[Topic::EventLoop]),
             has_db_switch_bug: false,
         }
@@ -113,7 +113,7 @@ impl Subscriptions {
         let version = ctx.info(c"server", c"valkey_version");
         if version.is_some_and(|version| has_db_switch_bug(&version)) {
             self.has_db_switch_bug = true;
-            self.lock_events = Subscription::new(&LOCKS_WITH_EVENT_DB_BUG);
+            self.keyspace_events = Subscription::new(&LOCKS_WITH_EVENT_DB_BUG);
         }
         match ALWAYS.iter().find(|topic| !ctx.listen::<M>(**topic)) {
             Some(missing) => Err(format!("the server has no event {missing:?}")),
@@ -159,9 +159,9 @@ impl Subscriptions {
     fn with_needs(&mut self, needs: NeededSubscriptions) -> [(&mut Subscription, bool); 4] {
         let needs_changes = needs.evictions || needs.key_changes && self.has_db_switch_bug;
         [
-            (&mut self.lock_events, needs.key_changes),
+            (&mut self.keyspace_events, needs.key_changes),
             (&mut self.disconnects, needs.disconnects),
-            (&mut self.key_changes, needs_changes),
+            (&mut self.key_removals_and_overwrites, needs_changes),
             (&mut self.event_loop, needs.event_loop),
         ]
     }

@@ -5,7 +5,7 @@ use super::doctor::SystemClocks;
 use super::events::Subscriptions;
 use super::eviction::EvictionMonitor;
 use super::guardable::GuardableCommands;
-use super::hold_back::{HoldBack, LeavingReplicas};
+use super::hold_back::{HoldBack, ReplicasToHoldBack};
 use super::memory::MemoryGuard;
 use super::neighbours::OtherModules;
 use super::quiet::QuietTimes;
@@ -32,12 +32,12 @@ pub(crate) struct Locks {
     /// `lock.quorum-max-ttl`, the maximum TTL of a quorum lock on this node.
     pub(crate) quorum_max_ttl_ms: u64,
     /// `lock.slowlog-max-len`, the number of entries that the slow log keeps for each kind of event.
-    pub(crate) slowlog_max_len: u64,
+    pub(crate) slowlog_max_len_per_kind: u64,
     /// `lock.long-held-keys` as text. The engine's monitor has the parsed patterns.
-    pub(crate) long_held_keys: String,
+    pub(crate) long_held_keys_setting: String,
     pub(crate) quiet: QuietTimes,
     pub(crate) hold_back: HoldBack,
-    pub(crate) leaving_replicas: LeavingReplicas,
+    pub(crate) leaving_replicas: ReplicasToHoldBack,
     /// This server's state as a quorum node.
     pub(crate) quorum_node: Node,
     /// Whether the last clean-up of expired quorum leases in `quorum_node` ran out of time, so that the timer must
@@ -58,7 +58,7 @@ pub(crate) struct Locks {
 impl Locks {
     /// Whether this server is a replica on which `lock.max-ttl` is set. Such a replica must not change locks even if it
     /// is writable, because the purpose of that setting is to keep two servers from granting the same lock.
-    pub(crate) fn refuses_writes_as_replica(&self, ctx: Context<'_>) -> bool {
+    pub(crate) fn is_replica_with_max_ttl(&self, ctx: Context<'_>) -> bool {
         self.max_ttl_ms > 0 && ctx.is_replica()
     }
 }

@@ -18,7 +18,7 @@ pub(crate) struct MarkerFile {
 
 impl MarkerFile {
     /// Checks whether the marker exists. To be safe, an I/O error counts as present.
-    pub(crate) fn check_on_disk(path: PathBuf) -> Self {
+    pub(crate) fn from_disk(path: PathBuf) -> Self {
         let is_on_disk = path.try_exists().unwrap_or(true);
         Self { path, is_on_disk }
     }
@@ -39,7 +39,7 @@ impl MarkerFile {
 
     /// Creates and syncs the marker file, unless it is believed to exist. This blocks the main thread, but happens only
     /// at startup, or when the server's role or settings change.
-    pub(crate) fn write(&mut self, ctx: Context<'_>) {
+    pub(crate) fn write_if_missing(&mut self, ctx: Context<'_>) {
         if !mem::replace(&mut self.is_on_disk, true)
             && let Err(error) = write_synced(&self.path, b"")
         {

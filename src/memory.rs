@@ -35,11 +35,11 @@ pub(crate) struct MemoryGuard<M> {
     write_counters: Option<[u64; 2]>,
     /// The transactions whose `LOCK.GUARD` commands may be refused for lack of memory, by client id. Each contains only
     /// `LOCK.GUARD` and `HARMLESS` commands.
-    transactions: HashMap<u64, GuardedTransaction>,
+    refusable_transactions: HashMap<u64, RefusableTransaction>,
 }
 
 #[derive(Clone, Copy)]
-enum GuardedTransaction {
+enum RefusableTransaction {
     Queued {
         needs_memory: bool,
     },
@@ -53,11 +53,11 @@ enum GuardedTransaction {
 impl<M: Module> MemoryGuard<M> {
     /// Samples the server's write counters while memory is full, and otherwise stops the command filter. Call it
     /// periodically, between commands.
-    pub(crate) fn sample_write_counters(&mut self, ctx: Context<'_>) {
+    pub(crate) fn sample_counters_or_stop_filter(&mut self, ctx: Context<'_>) {
         self.write_counters = ctx.is_out_of_memory().then(read_write_counters);
         if self.write_counters.is_none() {
             self.command_filter.stop(ctx);
-            self.transactions = HashMap::default();
+            self.refusable_transactions = HashMap::default();
         }
     }
 
@@ -73,27 +73,27 @@ impl<M: Module> MemoryGuard<M> {
         let Some(client) = command.client_id() else {
             return;
         };
-        let before = self.transactions.remove(&client);
+        let before = self.refusable_transactions.remove(&client);
         let needs_memory = match before {
             _ if command.is(b"MULTI") => Some(false),
-            Some(GuardedTransaction::Queued { needs_memory }) if command.is(b"LOCK.GUARD") => {
+            Some(RefusableTransaction::Queued { needs_memory }) if command.is(b"LOCK.GUARD") => {
                 command
                     .word(3)
                     .and_then(|name| guardable.cached(name, command.word(4)))
                     .map(|guarded| needs_memory || guarded.needs_memory)
             }
-            Some(GuardedTransaction::Queued { needs_memory }) => {
+            Some(RefusableTransaction::Queued { needs_memory }) => {
                 let is_harmless = HARMLESS.into_iter().any(|name| command.is(name));
                 is_harmless.then_some(needs_memory)
             }
             _ => None,
         };
         if let Some(needs_memory) = needs_memory {
-            if self.transactions.len() >= MAX_TRANSACTIONS {
-                self.transactions.clear();
+            if self.refusable_transactions.len() >= MAX_TRANSACTIONS {
+                self.refusable_transactions.clear();
             }
-            self.transactions
-                .insert(client, GuardedTransaction::Queued { needs_memory });
+            self.refusable_transactions
+                .insert(client, RefusableTransaction::Queued { needs_memory });
         }
     }
 
@@ -112,12 +112,12 @@ impl<M: Module> MemoryGuard<M> {
     ) -> Result<Memory, Error> {
         if ctx.is_in_transaction() {
             let is_full = self.is_full(ctx, key);
-            if let Some(transaction) = self.transactions.get_mut(&ctx.client_id()) {
+            if let Some(transaction) = self.refusable_transactions.get_mut(&ctx.client_id()) {
                 let is_refused = match *transaction {
-                    GuardedTransaction::Queued { needs_memory } => needs_memory && is_full,
-                    GuardedTransaction::Running { is_refused } => is_refused,
+                    RefusableTransaction::Queued { needs_memory } => needs_memory && is_full,
+                    RefusableTransaction::Running { is_refused } => is_refused,
                 };
-                *transaction = GuardedTransaction::Running { is_refused };
+                *transaction = RefusableTransaction::Running { is_refused };
                 if is_refused {
                     return Err(Error::OutOfMemory);
                 }

@@ -4,7 +4,7 @@ use super::clock::{clocks, monotonic_clock};
 use super::commands::{COMMANDS, node};
 use super::deprecated;
 use super::doctor::SystemClocks;
-use super::doctor::replicated::missing_commands_warning;
+use super::doctor::replicated::renamed_commands_warning;
 use super::error::Error;
 use super::events::{ExternalChange, NeededSubscriptions};
 use super::info;
@@ -48,7 +48,7 @@ impl Module for Locks {
         self.apply_settings(ctx);
         self.begin_quiet_after_start(ctx);
         self.hold_back.resume_from_note::<Self>(ctx);
-        if let Some(objection) = missing_commands_warning(ctx) {
+        if let Some(objection) = renamed_commands_warning(ctx) {
             ctx.warn(&format!("redis-lock: {objection}"));
         }
         Ok(())
@@ -64,16 +64,18 @@ impl Module for Locks {
         self.subscriptions.subscribe_needed::<Self>(ctx, needs);
         while let Some((db, key)) = ctx.next_expired() {
             let key = key.into();
-            self.engine.waits.schedule_recheck(LockName { db, key });
+            self.engine
+                .waits
+                .schedule_immediate_recheck(LockName { db, key });
         }
         let calls = self.quorum_node.next_due().map(MonotonicMillis::as_micros);
         let marker = self.marker_removal_time().map(MonotonicMillis::as_micros);
         let wakeup = self
             .engine
             .next_wakeup()
-            .with_deadline(calls)
-            .with_deadline(marker);
-        let wakeup = wakeup.with_deadline(self.engine.grant_messages.next_due());
+            .with_monotonic_deadline(calls)
+            .with_monotonic_deadline(marker);
+        let wakeup = wakeup.with_monotonic_deadline(self.engine.grant_messages.next_due());
         Wakeup {
             at_once: wakeup.at_once
                 || self.has_unneeded_subscriptions
@@ -121,17 +123,19 @@ impl Module for Locks {
             Event::BecameReplica => {
                 self.record_demotion(ctx);
                 self.engine.demote();
-                self.write_markers(ctx);
+                self.write_markers_if_aof_untrusted(ctx);
             }
             Event::BecamePrimary => {
                 self.on_promotion(ctx);
-                self.hold_back.restore_priority(ctx, "it was promoted");
+                self.hold_back
+                    .end_and_restore_priority(ctx, "it was promoted");
                 // By default a replica ignores `maxmemory`, so eviction may only now have become possible.
                 self.eviction.reload_policy(ctx);
             }
             Event::PrimaryLinkUp => {
                 self.on_primary_link_up(ctx);
-                self.hold_back.restore_priority(ctx, "it has synced");
+                self.hold_back
+                    .end_and_restore_priority(ctx, "it has synced");
             }
             Event::ClusterMessage(message) => return self.on_cluster_message(ctx, message),
             Event::ClientGone(id) => {
@@ -153,20 +157,22 @@ impl Module for Locks {
             Event::SettingsChanged(names) => {
                 self.hold_back.on_settings(ctx, &names);
                 self.apply_settings(ctx);
-                self.write_markers(ctx);
+                self.write_markers_if_aof_untrusted(ctx);
             }
             Event::ReplicasChanged => {
                 self.leaving_replicas
                     .on_replicas_changed(monotonic_clock().as_millis());
                 self.update_replica_dependence(ctx);
             }
-            Event::Key(change, name, key) => return self.on_key_removed(ctx, change, name, &key),
+            Event::Key(change, name, key) => {
+                return self.on_key_removed_or_overwritten(ctx, change, name, &key);
+            }
         }
         true
     }
 
     fn on_key_event(&mut self, ctx: Context<'_>, event: &CStr, key: Str<'_>) -> bool {
-        self.schedule_recheck(ctx, key, ExternalChange::of_event(event))
+        self.on_external_key_change(ctx, key, ExternalChange::of_event(event))
     }
 
     fn on_sync_request(&mut self, id: &[u8], offset: &[u8]) {
@@ -188,7 +194,7 @@ impl Module for Locks {
     }
 
     fn reply(message: &PendingReply) -> Result<Reply, Error> {
-        message.to_reply()
+        message.build_and_mark_delivered()
     }
 
     fn on_reply_freed(&mut self, ctx: Context<'_>, message: PendingReply) -> bool {
@@ -243,7 +249,7 @@ impl Locks {
                 .orphans
                 .extend_grace_for_pause(now.monotonic.as_millis());
             ServerKeyspace::read_only(ctx)
-        } else if self.refuses_writes_as_replica(ctx) {
+        } else if self.is_replica_with_max_ttl(ctx) {
             // This is a replica with `lock.max-ttl`, so only its primary may grant locks. If it is writable, it can
             // still have waiters from before that setting was made. Read-only access keeps them from being granted.
             ServerKeyspace::read_only(ctx)
@@ -283,10 +289,10 @@ impl Locks {
         let now = monotonic_clock().as_millis();
         self.engine.max_ttl.set(self.max_ttl_ms, now);
         self.eviction.reload_policy(ctx);
-        self.reload_maxclients(ctx);
+        self.reload_blocked_client_limit(ctx);
         self.reload_replay_memory_limit(ctx);
-        self.memory_guard.sample_write_counters(ctx);
-        self.configure_monitor();
+        self.memory_guard.sample_counters_or_stop_filter(ctx);
+        self.configure_engine_monitor();
         self.update_replica_dependence(ctx);
     }
 
@@ -302,7 +308,7 @@ impl Locks {
         }
         self.engine.reclaim_memory(now);
         self.forget_expired_promises(now);
-        self.memory_guard.sample_write_counters(ctx);
+        self.memory_guard.sample_counters_or_stop_filter(ctx);
         self.deprecated.warn_of_missing_coordinator(ctx);
         // A primary that was frozen for a while pauses grants, in case a failover replaced it meanwhile. The pause
         // helps only with `min-replicas-to-write`: without it, grants would resume even if the replicas have left.
@@ -317,7 +323,7 @@ impl Locks {
     }
 
     /// Handles a key that is being removed or overwritten. Returns whether to reschedule the timer.
-    fn on_key_removed(
+    fn on_key_removed_or_overwritten(
         &mut self,
         ctx: Context<'_>,
         change: KeyChange,
@@ -329,7 +335,8 @@ impl Locks {
             self.eviction
                 .log_evictions(ctx, self.engine.stats.evicted_locks);
         }
-        self.subscriptions.has_db_switch_bug && self.schedule_recheck(ctx, name, change.into())
+        self.subscriptions.has_db_switch_bug
+            && self.on_external_key_change(ctx, name, change.into())
     }
 
     /// Handles a key that was changed outside the module. If the key has waiters, schedules a check of whether they can
@@ -338,7 +345,12 @@ impl Locks {
     ///
     /// The key must not be opened here. If a command has just set its expiry to a time in the past, Redis 7.0 would
     /// delete the key on opening it, and replicate the deletion before the command that caused it.
-    fn schedule_recheck(&mut self, ctx: Context<'_>, key: Str<'_>, change: ExternalChange) -> bool {
+    fn on_external_key_change(
+        &mut self,
+        ctx: Context<'_>,
+        key: Str<'_>,
+        change: ExternalChange,
+    ) -> bool {
         let lock = Lock {
             db: ctx.db(),
             key: key.bytes(),
@@ -374,7 +386,7 @@ impl Locks {
 
     /// Limits the clients that block on locks to 90 % of `maxclients`, so that a holder can still connect to release
     /// its lock.
-    fn reload_maxclients(&mut self, ctx: Context<'_>) {
+    fn reload_blocked_client_limit(&mut self, ctx: Context<'_>) {
         let max: u64 = ctx.setting("maxclients").parse().unwrap_or(u64::MAX);
         self.engine.wait_limits.blocked = max - max / 10;
     }
@@ -390,11 +402,11 @@ impl Locks {
     }
 
     /// Applies the slow log's maximum length and `lock.long-held-keys` to the monitor.
-    fn configure_monitor(&mut self) {
+    fn configure_engine_monitor(&mut self) {
         let monitor = &mut self.engine.monitor;
-        let max_len = usize::try_from(self.slowlog_max_len).unwrap_or(usize::MAX);
-        monitor.slow_log.set_max_len(max_len);
-        let long_held = self.long_held_keys.parse().unwrap_or_default();
+        let max_len = usize::try_from(self.slowlog_max_len_per_kind).unwrap_or(usize::MAX);
+        monitor.slow_log.set_max_len_per_kind(max_len);
+        let long_held = self.long_held_keys_setting.parse().unwrap_or_default();
         if monitor.long_held_keys != long_held {
             monitor.long_held_keys = long_held;
             self.engine.waits.restart_oldest_scan();

@@ -15,7 +15,7 @@ pub(crate) fn describe(ctx: Context<'_>, locks: &Locks) -> Option<String> {
 }
 
 fn cause(ctx: Context<'_>, locks: &Locks) -> Option<&'static str> {
-    if ctx.is_replica() && !ctx.is_writable_replica() || locks.refuses_writes_as_replica(ctx) {
+    if ctx.is_replica() && !ctx.is_writable_replica() || locks.is_replica_with_max_ttl(ctx) {
         // The CLI looks for "it is a replica", and does not count that as a problem.
         return Some("it is a replica. Send lock commands to its primary.");
     }

@@ -3,14 +3,14 @@
 use lock::fence::Token;
 use lock::permits::Permits;
 use lock::record::Owner;
-use lock::rules::HoldUpdate;
+use lock::rules::ReleaseOrRenewResult;
 use module_api::Reply;
 
 /// The reply to a `QUEUE` request that is still waiting.
 pub(crate) const QUEUED: Reply = Reply::Integer(0);
 
 /// The reply to a release or renewal: 1 on success, 0 if the owner or token does not match, and -1 if the lock is free.
-pub(crate) fn hold_update(done: HoldUpdate) -> Reply {
+pub(crate) fn hold_update(done: ReleaseOrRenewResult) -> Reply {
     Reply::Integer((done as i8).into())
 }
 

@@ -31,7 +31,7 @@ pub(crate) const SETTINGS: &[Setting<Locks>] = &[
         c"max-waiters-per-client",
         10_000,
         0..=MAX_WAITERS,
-        |locks| &mut locks.engine.wait_limits.per_client,
+        |locks| &mut locks.engine.wait_limits.kept_places_per_client,
     ),
     Setting::number(c"max-keep", 60_000, 1..=DAY_MS, |locks| {
         &mut locks.max_keep_ms
@@ -70,12 +70,12 @@ pub(crate) const SETTINGS: &[Setting<Locks>] = &[
         &mut locks.engine.monitor.slow_wait_threshold_ms
     }),
     Setting::number(c"slowlog-max-len", 256, 0..=10_000, |locks| {
-        &mut locks.slowlog_max_len
+        &mut locks.slowlog_max_len_per_kind
     }),
     Setting::text_by(
         c"long-held-keys",
         |text| text.parse::<KeyPatterns>().map(|_| text.to_owned()),
-        |locks| &mut locks.long_held_keys,
+        |locks| &mut locks.long_held_keys_setting,
     ),
     Setting::number(c"quorum-max-ttl", 60_000, 1..=MAX_TTL_MS, |locks| {
         &mut locks.quorum_max_ttl_ms

@@ -97,7 +97,7 @@ pub(crate) struct PendingReply {
 
 impl PendingReply {
     /// Builds the reply, and marks a grant as delivered.
-    pub(crate) fn to_reply(&self) -> Result<Reply, Error> {
+    pub(crate) fn build_and_mark_delivered(&self) -> Result<Reply, Error> {
         match &self.result {
             WaitResult::Granted(granted) => {
                 granted.mark_delivered();

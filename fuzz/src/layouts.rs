@@ -4,8 +4,8 @@ use lock::fence::Token;
 use lock::lease::Deadline;
 use lock::record::{MAX_HOLDS, Owner, Record, RequestId};
 use lock::rules::{
-    Hold, Layout, LockState, ReleaseDecision, RenewDecision, Requester, StateAfterRelease, release,
-    renew,
+    ExclusiveHold, Layout, LockState, ReleaseDecision, RenewDecision, Requester, StateAfterRelease,
+    release, renew,
 };
 use lock::share;
 use lock::{lease::Ttl, time::UnixMicros};
@@ -37,14 +37,14 @@ fn record(data: &[u8]) {
 /// Checks that any string reads as a held lock, with `Layout::Plain` if and only if it is not a valid `Record`.
 fn hold(data: &[u8]) {
     let deadline = Some(Deadline(5_000));
-    let hold = Hold::of_string(data, deadline);
+    let hold = ExclusiveHold::of_string(data, deadline);
     assert_eq!(Record::parse(data).is_none(), hold.layout == Layout::Plain);
     used(&hold);
 }
 
 /// Checks the lock stored as a hash with the single field `owner`, if the field's value `count` is a valid hold count.
 fn hash(owner: &[u8], count: &[u8]) {
-    if let Some(hold) = Hold::of_hash(owner.to_vec(), count, None) {
+    if let Some(hold) = ExclusiveHold::of_hash(owner.to_vec(), count, None) {
         assert_eq!(hold.layout, Layout::Hash);
         used(&hold);
     }
@@ -52,7 +52,7 @@ fn hash(owner: &[u8], count: &[u8]) {
 
 /// Checks that another owner cannot release `hold`. If its own owner has a valid name, also checks that this owner can
 /// release and renew it.
-fn used(hold: &Hold<'_>) {
+fn used(hold: &ExclusiveHold<'_>) {
     assert!(hold.hold_count >= 1);
     let state = LockState::Exclusive(hold.clone());
     let other = Owner::new(b"nobody else has this name").expect("in range");
@@ -90,7 +90,7 @@ fn used(hold: &Hold<'_>) {
 fn member(data: &[u8]) {
     let holder = share::owner_of_holder_member(data);
     let token = share::owner_of_token_member(data);
-    let grant = share::owner_of_grant_member(data);
+    let grant = share::owner_of_token_scored_member(data);
     if let Some(owner) = holder {
         assert_eq!(share::holder_member(owner).as_slice(), data);
         assert_eq!((token, grant), (None, None));

@@ -55,7 +55,7 @@ impl Command<Locks> for Info {
                 .token_generator
                 .raise_highest_if_plausible(token, now.as_micros());
         }
-        Ok(describe(&holders, waiters, now))
+        Ok(info_reply(&holders, waiters, now))
     }
 }
 
@@ -65,7 +65,7 @@ const SHOWN: usize = 100;
 /// Builds the reply, whose fields always come in the same order. `ttl` follows `PTTL`: -1 without a TTL, -2 for a free
 /// lock. For a shared lock, `token` and `age` describe the share with the highest token, and `ttl` is the key's TTL.
 /// `permits` is added at the end only if a holder has several.
-fn describe(holders: &HoldersSummary, waiters: usize, now: UnixMillis) -> Reply {
+fn info_reply(holders: &HoldersSummary, waiters: usize, now: UnixMillis) -> Reply {
     let some = &holders.listed;
     let is_held = holders.is_held;
     let if_held = |reply| if is_held { reply } else { Reply::Nil };

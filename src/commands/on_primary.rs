@@ -12,7 +12,7 @@ impl<C: Command<Locks>> Command<Locks> for PrimaryOnly<C> {
     const SPEC: &'static Spec = C::SPEC;
 
     fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
-        if module.refuses_writes_as_replica(ctx) {
+        if module.is_replica_with_max_ttl(ctx) {
             return Err(Error::ReadOnly);
         }
         C::run(ctx, args, module)

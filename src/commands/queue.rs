@@ -39,7 +39,7 @@ impl Command<Locks> for Queue {
         let options = Options::parse(&mut args, &[Word::Count])?;
 
         let now = monotonic_clock().as_millis();
-        let own = module.engine.waits.queue_of(lock);
+        let own = module.engine.waits.waiters_for(lock);
         let own = own.map(|waiter| describe(waiter, now));
         // List this server's own waiters before quorum waiters, which is the order of service: a node does not grant a
         // lock to a new quorum request while its own clients are waiting for it.

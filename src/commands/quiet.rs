@@ -96,16 +96,18 @@ fn run_holdback(ctx: Context<'_>, mut args: Args<'_>, module: &mut Locks) -> Res
         expect_word(state, b"OFF")?;
     }
     let Some(option) = args.next() else {
-        return module.hold_back.set_leaving(ctx, is_on);
+        return module.hold_back.set_held_back_after_restart(ctx, is_on);
     };
     expect_word(option.bytes(), b"RUNID")?;
     let text = required(&mut args)?.bytes();
     end(&mut args)?;
     let run_id = text.try_into();
     let run_id = run_id.map_err(|_| Error::MalformedRunId(Printable::new(text)))?;
-    module
-        .leaving_replicas
-        .set_leaving(run_id, is_on, monotonic_clock().as_millis());
+    module.leaving_replicas.set_held_back_after_restart(
+        run_id,
+        is_on,
+        monotonic_clock().as_millis(),
+    );
     Ok(())
 }
 

@@ -7,7 +7,7 @@ use crate::keys::ServerKeyspace;
 use crate::locks::Locks;
 use crate::reply;
 use arguments::{Options, Word, owner, required};
-use lock::rules::HoldUpdate;
+use lock::rules::ReleaseOrRenewResult;
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, KeyUse, Reply, Spec};
 
 /// Releases a lock. A re-entered lock stays held until its hold count reaches zero.
@@ -41,7 +41,7 @@ impl Command<Locks> for Release {
         let now = clocks();
         let engine = &mut module.engine;
         let done = engine.release(&mut keys, lock, owner, token, request, now)?;
-        if done == HoldUpdate::Applied {
+        if done == ReleaseOrRenewResult::Applied {
             free_released_quorum_lock(ctx, module, &mut keys, lock, owner, now);
         }
         Ok(reply::hold_update(done))

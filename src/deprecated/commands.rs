@@ -9,19 +9,19 @@ use crate::commands::{FIRST, PrimaryOnly};
 use crate::error::Error;
 use crate::locks::Locks;
 use crate::reply;
-use lock::rules::HoldUpdate;
+use lock::rules::ReleaseOrRenewResult;
 use lock::time::Now;
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, Entry, KeySpec, KeyUse, Reply, Spec};
 use quorum::node::Window;
 use std::ffi::CStr;
 
 pub(crate) const COMMANDS: &[Entry<Locks>] = &[
-    Entry::of::<PrimaryOnly<Vote>>(FIRST),
-    Entry::of::<PrimaryOnly<Settle>>(FIRST),
-    Entry::of::<PrimaryOnly<Unvote>>(FIRST),
-    Entry::of::<PrimaryOnly<Extend>>(FIRST),
-    Entry::of::<PrimaryOnly<Relock>>(FIRST),
-    Entry::of::<PrimaryOnly<End>>(FIRST),
+    Entry::of::<PrimaryOnly<QVote>>(FIRST),
+    Entry::of::<PrimaryOnly<QSettle>>(FIRST),
+    Entry::of::<PrimaryOnly<QUnvote>>(FIRST),
+    Entry::of::<PrimaryOnly<QExtend>>(FIRST),
+    Entry::of::<PrimaryOnly<QRelock>>(FIRST),
+    Entry::of::<PrimaryOnly<QEnd>>(FIRST),
 ];
 
 const KEY: ArgSpec = ArgSpec::new(c"key", ArgKind::Key);
@@ -55,9 +55,9 @@ fn wall_ms(now: Now) -> u64 {
     now.wall.0 / 1_000
 }
 
-struct Vote;
+struct QVote;
 
-impl Command<Locks> for Vote {
+impl Command<Locks> for QVote {
     const SPEC: &'static Spec = &spec(
         c"LOCK.QVOTE",
         -6,
@@ -70,9 +70,9 @@ impl Command<Locks> for Vote {
     }
 }
 
-struct Settle;
+struct QSettle;
 
-impl Command<Locks> for Settle {
+impl Command<Locks> for QSettle {
     const SPEC: &'static Spec = &spec(
         c"LOCK.QSETTLE",
         -7,
@@ -93,9 +93,9 @@ impl Command<Locks> for Settle {
     }
 }
 
-struct Unvote;
+struct QUnvote;
 
-impl Command<Locks> for Unvote {
+impl Command<Locks> for QUnvote {
     const SPEC: &'static Spec = &spec(c"LOCK.QUNVOTE", 4, KeyUse::Delete, &[KEY, OWNER, ATTEMPT]);
 
     fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
@@ -103,9 +103,9 @@ impl Command<Locks> for Unvote {
     }
 }
 
-struct Extend;
+struct QExtend;
 
-impl Command<Locks> for Extend {
+impl Command<Locks> for QExtend {
     const SPEC: &'static Spec = &spec(
         c"LOCK.QEXTEND",
         -4,
@@ -116,7 +116,7 @@ impl Command<Locks> for Extend {
     fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
         extend::run_with_missing_reply(ctx, args, module, |_, now, has_other_readers| {
             if has_other_readers {
-                reply::hold_update(HoldUpdate::NotYours)
+                reply::hold_update(ReleaseOrRenewResult::NotYours)
             } else {
                 extend::no_lock_reply(wall_ms(now))
             }
@@ -124,9 +124,9 @@ impl Command<Locks> for Extend {
     }
 }
 
-struct Relock;
+struct QRelock;
 
-impl Command<Locks> for Relock {
+impl Command<Locks> for QRelock {
     const SPEC: &'static Spec = &spec(
         c"LOCK.QRELOCK",
         -8,
@@ -147,16 +147,16 @@ impl Command<Locks> for Relock {
         // The lock may be restored only for `within` ms after `at`. This command gives `at` on the wall clock, but
         // `Window` uses the monotonic clock. So start the window now, and subtract the time that has elapsed since
         // `at`. The wall clock can be set back, so a difference in either direction counts as elapsed time.
-        relock::run_with_window(ctx, args, module, |at, within, now| Window {
+        relock::run_with_restore_window(ctx, args, module, |at, within, now| Window {
             at: now.monotonic.as_millis(),
             within: within.saturating_sub(wall_ms(now).abs_diff(at)),
         })
     }
 }
 
-struct End;
+struct QEnd;
 
-impl Command<Locks> for End {
+impl Command<Locks> for QEnd {
     const SPEC: &'static Spec = &spec(c"LOCK.QEND", -3, KeyUse::Delete, &[KEY, OWNER, TOKEN]);
 
     fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {

@@ -30,10 +30,10 @@ impl DeprecatedSettings {
 
     /// Logs the advice of `missing_coordinator_advice` once. Called from the cron, when all modules have been loaded.
     pub(crate) fn warn_of_missing_coordinator(&mut self, ctx: Context<'_>) {
-        if !self.has_warned
+        if !self.has_logged_missing_coordinator
             && let Some(advice) = self.missing_coordinator_advice(ctx)
         {
-            self.has_warned = true;
+            self.has_logged_missing_coordinator = true;
             ctx.warn(&format!("redis-lock: {advice}"));
         }
     }

@@ -13,5 +13,5 @@ pub(crate) struct DeprecatedSettings {
     /// Each setting's value at the last synchronization.
     pub(super) synced_values: HashMap<&'static CStr, String>,
     /// Whether the warning about the missing coordinator module has been logged.
-    pub(super) has_warned: bool,
+    pub(super) has_logged_missing_coordinator: bool,
 }

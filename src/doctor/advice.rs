@@ -36,7 +36,7 @@ pub(super) struct ServerFacts {
     pub(super) uses_watchdog: bool,
     pub(super) blocked_clients: u64,
     pub(super) max_blocked_clients: u64,
-    pub(super) has_event_db_bug: bool,
+    pub(super) has_db_switch_bug: bool,
     /// The net jump of the wall clock since the module was loaded, in milliseconds. Negative means backwards.
     pub(super) clock_step_ms: i64,
 }
@@ -48,7 +48,7 @@ pub(super) struct ServerSettings {
     pub(super) fsyncs_always: bool,
     pub(super) fsyncs_during_rewrite: bool,
     /// Whether `preload-file` is set, so that the server loads a backup at startup instead of its own files.
-    pub(super) preloads_file: bool,
+    pub(super) loads_backup_at_startup: bool,
     pub(super) migrates_replicas: bool,
     /// Whether this is a cluster node with `cluster-replica-validity-factor 0`.
     pub(super) promotes_stale_replicas: bool,
@@ -161,7 +161,7 @@ fn persistence_advice(facts: &ServerFacts) -> Option<String> {
             facts.quiet_time_remedy()
         )));
     };
-    if settings.preloads_file {
+    if settings.loads_backup_at_startup {
         return Some(mark_strict_level_only(&format!(
             "A start with preload-file loses the locks that are newer than that file, and {TWO_HOLDERS}. {}",
             facts.quiet_time_remedy()
@@ -316,7 +316,7 @@ fn notes(facts: &ServerFacts) -> Vec<String> {
             facts.evicted_locks
         ));
     }
-    if facts.has_event_db_bug {
+    if facts.has_db_switch_bug {
         lines.push(format!(
             "{NOTE}This version of Valkey does not notify the module when PEXPIRE shortens a lease, so waiters \
              get the lock up to 100 ms late. 9.1.2 fixes that."
@@ -345,7 +345,7 @@ mod tests {
             settings: Some(ServerSettings {
                 fsyncs_always: false,
                 fsyncs_during_rewrite: true,
-                preloads_file: false,
+                loads_backup_at_startup: false,
                 migrates_replicas: false,
                 promotes_stale_replicas: false,
                 min_replicas: 1,
@@ -426,7 +426,7 @@ mod tests {
             (
                 |facts| {
                     (facts.replica_count, facts.is_quiet_time_enabled) = (0, false);
-                    settings(facts).preloads_file = true;
+                    settings(facts).loads_backup_at_startup = true;
                 },
                 "preload-file",
             ),
@@ -446,7 +446,7 @@ mod tests {
         let cases: [(Fault, &str); 4] = [
             (|facts| facts.evicted_locks = 1, "were evicted"),
             (|facts| facts.settings = None, "CONFIG is disabled"),
-            (|facts| facts.has_event_db_bug = true, "9.1.2"),
+            (|facts| facts.has_db_switch_bug = true, "9.1.2"),
             (|facts| facts.clock_step_ms = -1_001, "-1001 ms"),
         ];
         for (fault, expected) in cases {

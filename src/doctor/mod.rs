@@ -47,7 +47,7 @@ const UNCOMPARED: [&str; 3] = ["replica-read-only", "timeout", "tcp-keepalive"];
 pub(crate) fn build_report(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
     let facts = gather_facts(ctx, locks);
     let mut lines: Vec<String> = outage::describe(ctx, locks).into_iter().collect();
-    lines.extend(replicated::missing_commands_warning(ctx));
+    lines.extend(replicated::renamed_commands_warning(ctx));
     lines.extend(neighbours::unprotected_guards_warning(ctx));
     lines.extend(neighbours::guard_freeze_warning(ctx));
     lines.extend(advice::advice(&facts));
@@ -97,11 +97,11 @@ fn read_settings(ctx: Context<'_>, names: &[&'static str]) -> Vec<(&'static str,
 /// The `starts-after-rewrite` entry of `LOCK.DOCTOR SETTINGS`: whether the server could restart with its data after
 /// `CONFIG REWRITE`. Tools need an explicit `yes`. They cannot rely on the absence of a warning, because older modules
 /// lack this check. The CLI reads the entry's name and its `yes`.
-pub(crate) fn starts_after_rewrite_entry(
+pub(crate) fn starts_after_config_rewrite_entry(
     ctx: Context<'_>,
     locks: &Locks,
 ) -> Option<(&'static str, String)> {
-    let starts = restart::starts_after_rewrite(
+    let starts = restart::starts_after_config_rewrite(
         &StartupConfig::read(ctx),
         gather_facts(ctx, locks).append_only,
     )?;
@@ -137,7 +137,7 @@ fn gather_facts(ctx: Context<'_>, locks: &Locks) -> ServerFacts {
         uses_watchdog: !locks.engine.watches.is_empty() || locks.engine.stats.watchdog_renewals > 0,
         blocked_clients: locks.engine.waits.blocked_len() as u64,
         max_blocked_clients: locks.engine.wait_limits.blocked,
-        has_event_db_bug: locks.subscriptions.has_db_switch_bug,
+        has_db_switch_bug: locks.subscriptions.has_db_switch_bug,
         clock_step_ms: locks
             .loaded_at
             .map_or(0, |loaded_at| SystemClocks::read().step_ms_since(loaded_at)),
@@ -149,7 +149,7 @@ fn server_settings(ctx: Context<'_>) -> Option<ServerSettings> {
     Some(ServerSettings {
         fsyncs_always: ctx.try_setting("appendfsync")? == "always",
         fsyncs_during_rewrite: ctx.try_setting("no-appendfsync-on-rewrite")? == "no",
-        preloads_file: !ctx.setting("preload-file").is_empty(),
+        loads_backup_at_startup: !ctx.setting("preload-file").is_empty(),
         migrates_replicas: ctx.is_in_cluster()
             && ctx.try_setting("cluster-allow-replica-migration")? == "yes",
         promotes_stale_replicas: ctx.is_in_cluster()

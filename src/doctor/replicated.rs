@@ -20,7 +20,7 @@ const COMMANDS: [(&CStr, usize); 8] = [
 ];
 
 /// Returns a warning for the log and `LOCK.DOCTOR` if any of `COMMANDS` is renamed or disabled.
-pub(crate) fn missing_commands_warning(ctx: Context<'_>) -> Option<String> {
+pub(crate) fn renamed_commands_warning(ctx: Context<'_>) -> Option<String> {
     // Call each command with the wrong number of arguments, which shows whether it exists without running it.
     // `COMMAND INFO` is not used, since it may be disabled too.
     let is_missing = |&(name, arguments): &(&CStr, usize)| {

@@ -139,7 +139,7 @@ pub(super) fn rewrite_duplication_notes(startup: &StartupConfig) -> Vec<String> 
 }
 
 /// Whether the server would start again with its data after `CONFIG REWRITE`, if the module can tell.
-pub(super) fn starts_after_rewrite(
+pub(super) fn starts_after_config_rewrite(
     startup: &StartupConfig,
     append_only: AppendOnly,
 ) -> Option<bool> {

@@ -48,10 +48,10 @@ impl StartupConfig {
         // `args_os` works even though the server overwrites its original arguments to set the process title, because
         // the server first copies them and points `argv` to the copies.
         let arguments = env::args_os().map(|word| word.to_string_lossy().into_owned());
-        Self::new(&file, &arguments.collect::<Vec<_>>())
+        Self::from_file_and_arguments(&file, &arguments.collect::<Vec<_>>())
     }
 
-    pub(super) fn new(file: &str, arguments: &[String]) -> Self {
+    pub(super) fn from_file_and_arguments(file: &str, arguments: &[String]) -> Self {
         let mut startup = Self {
             main_file: (!file.is_empty()).then(|| file.to_owned()),
             ..Self::default()
@@ -202,7 +202,7 @@ mod tests {
             "3",
             "--MIN-slaves-max-lag 4",
         ];
-        let startup = StartupConfig::new("", &words.map(str::to_owned));
+        let startup = StartupConfig::from_file_and_arguments("", &words.map(str::to_owned));
         assert_eq!(startup.value("min-replicas-max-lag"), Some("4"));
         assert_eq!(startup.value("port"), None);
     }

@@ -15,28 +15,33 @@ type RunId = [u8; 40];
 const MAX_ENTRIES: usize = 64;
 
 #[derive(Default)]
-pub(crate) struct LeavingReplicas(VecDeque<LeavingReplica>);
+pub(crate) struct ReplicasToHoldBack(VecDeque<ReplicaToHoldBack>);
 
-struct LeavingReplica {
+struct ReplicaToHoldBack {
     run_id: RunId,
     /// When the replica drops its note unless it has stopped. `None` once a replica has disconnected in time.
-    expires_at: Option<MonotonicMillis>,
+    must_stop_before: Option<MonotonicMillis>,
 }
 
-impl LeavingReplica {
+impl ReplicaToHoldBack {
     fn is_valid(&self, now: MonotonicMillis) -> bool {
-        self.expires_at.is_none_or(|end| now < end)
+        self.must_stop_before.is_none_or(|end| now < end)
     }
 }
 
-impl LeavingReplicas {
-    pub(crate) fn set_leaving(&mut self, run_id: RunId, is_held_back: bool, now: MonotonicMillis) {
+impl ReplicasToHoldBack {
+    pub(crate) fn set_held_back_after_restart(
+        &mut self,
+        run_id: RunId,
+        is_held_back: bool,
+        now: MonotonicMillis,
+    ) {
         self.0.retain(|other| other.run_id != run_id);
         if is_held_back {
             let expires = Some(MonotonicMillis(now.0.saturating_add(STOP_WITHIN_MS)));
-            self.0.push_front(LeavingReplica {
+            self.0.push_front(ReplicaToHoldBack {
                 run_id,
-                expires_at: expires,
+                must_stop_before: expires,
             });
             self.0.truncate(MAX_ENTRIES);
         }
@@ -46,7 +51,9 @@ impl LeavingReplicas {
     /// name the replica.
     pub(crate) fn on_replicas_changed(&mut self, now: MonotonicMillis) {
         self.0.retain(|one| one.is_valid(now));
-        self.0.iter_mut().for_each(|one| one.expires_at = None);
+        self.0
+            .iter_mut()
+            .for_each(|one| one.must_stop_before = None);
     }
 
     pub(crate) fn run_ids(&self, now: MonotonicMillis) -> impl Iterator<Item = &RunId> {
@@ -62,12 +69,12 @@ mod tests {
     #[test]
     fn announced_replica_stop_expires_unless_a_replica_disconnects_in_time() {
         for (left_at, expected) in [(STOP_WITHIN_MS - 1, 1), (STOP_WITHIN_MS, 0)] {
-            let mut departures = LeavingReplicas::default();
-            departures.set_leaving([b'a'; 40], true, MonotonicMillis(0));
+            let mut departures = ReplicasToHoldBack::default();
+            departures.set_held_back_after_restart([b'a'; 40], true, MonotonicMillis(0));
             departures.on_replicas_changed(MonotonicMillis(left_at));
             let later = MonotonicMillis(10 * STOP_WITHIN_MS);
             assert_eq!(departures.run_ids(later).count(), expected);
-            departures.set_leaving([b'a'; 40], false, later);
+            departures.set_held_back_after_restart([b'a'; 40], false, later);
             assert_eq!(departures.run_ids(later).count(), 0);
         }
     }

@@ -4,14 +4,14 @@
 //! that in a file. After the restart it is *held back*: it shows `replica-priority 0` until its link to the primary is
 //! up, it is promoted, the operator sets a priority, or [`LIMIT_MS`] has passed.
 //!
-//! Sentinel sends `CONFIG REWRITE` to every replica that it reconfigures, which would save that 0 for good. So a command
-//! filter records the real priority before any such rewrite, and the module corrects the configuration file before the
-//! server next sleeps. A 0 in a file that nobody has rewritten is the operator's, and stays.
+//! Sentinel sends `CONFIG REWRITE` to every replica that it reconfigures, which would save that 0 for good. So a
+//! command filter records the real priority before any such rewrite, and the module corrects the configuration file
+//! before the server next sleeps. A 0 in a file that nobody has rewritten is the operator's, and stays.
 
 mod departures;
 mod note;
 
-pub(crate) use departures::LeavingReplicas;
+pub(crate) use departures::ReplicasToHoldBack;
 
 use crate::clock::monotonic_clock;
 use crate::doctor::startup::StartupConfig;
@@ -23,8 +23,8 @@ use std::ffi::CStr;
 use std::io;
 
 const PRIORITY: &str = "replica-priority";
-/// How long after its start a server is held back at most. Without a limit, Sentinel would promote nobody if the primary
-/// never returns and all replicas have restarted.
+/// How long after its start a server is held back at most. Without a limit, Sentinel would promote nobody if the
+/// primary never returns and all replicas have restarted.
 const LIMIT_MS: u64 = 600_000;
 /// How long `HOLDBACK ON` lasts if the server goes on running, as when somebody has run the hook by hand.
 const STOP_WITHIN_MS: u64 = 60_000;
@@ -107,7 +107,11 @@ impl HoldBack {
     }
 
     /// Handles `LOCK.QUIET HOLDBACK ON | OFF`. Neither changes a hold that has begun.
-    pub(crate) fn set_leaving(&mut self, ctx: Context<'_>, is_on: bool) -> Result<(), Error> {
+    pub(crate) fn set_held_back_after_restart(
+        &mut self,
+        ctx: Context<'_>,
+        is_on: bool,
+    ) -> Result<(), Error> {
         if ctx.is_in_cluster() {
             return Err(Error::CannotHoldBack(
                 "a cluster has its own check of stale replicas".to_owned(),
@@ -131,13 +135,16 @@ impl HoldBack {
             self.store_note(ctx);
         }
         if self.held_back_until.is_some_and(|end| now >= end) {
-            self.restore_priority(ctx, "ten minutes have passed, although it has not synced");
+            self.end_and_restore_priority(
+                ctx,
+                "ten minutes have passed, although it has not synced",
+            );
         }
     }
 
-    /// Restores the priority. This must happen in the event that ends the hold: Sentinel reads `INFO` every second while
-    /// a replica's link is down, but would remember a 0 beside a working link for ten seconds.
-    pub(crate) fn restore_priority(&mut self, ctx: Context<'_>, reason: &str) {
+    /// Restores the priority. This must happen in the event that ends the hold: Sentinel reads `INFO` every second
+    /// while a replica's link is down, but would remember a 0 beside a working link for ten seconds.
+    pub(crate) fn end_and_restore_priority(&mut self, ctx: Context<'_>, reason: &str) {
         if self.held_back_until.is_some() {
             self.set_priority_or_warn(ctx, self.configured_priority);
             self.end(ctx, reason);

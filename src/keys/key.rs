@@ -8,7 +8,7 @@ use lock::lease::Deadline;
 use lock::permits::Permits;
 use lock::record::{MAX_OWNER_LEN, Owner, Record, RequestId};
 use lock::refusal::Refusal;
-use lock::rules::{GrantWrite, Hold, Layout, LockState, RecordWrite, Requester};
+use lock::rules::{ExclusiveHold, GrantWrite, Layout, LockState, RecordWrite, Requester};
 use lock::time::UnixMillis;
 use module_api::{Key, KeyView, Kind, OpenKey};
 
@@ -47,14 +47,14 @@ pub(super) fn key_deadline(key: &KeyView<'_>) -> Option<Deadline> {
 
 /// Reads a lock's state, or fails with `WRONGTYPE`. If `drops` is true, also removes a batch of expired holders from a
 /// shared lock.
-pub(super) fn state<'k>(
+pub(super) fn read_state_and_drop_expired<'k>(
     key: &'k mut Key<'_>,
     requester: Requester<'_>,
     now: UnixMillis,
     drops: bool,
 ) -> Result<LockState<'k>, Refusal> {
     match key.kind() {
-        Some(Kind::SortedSet) => share_set::state(key, requester, now, drops),
+        Some(Kind::SortedSet) => share_set::read_state_and_drop_expired(key, requester, now, drops),
         kind => read_exclusive(key, kind),
     }
 }
@@ -63,12 +63,12 @@ pub(super) fn state<'k>(
 fn read_exclusive<'k>(key: &'k KeyView<'_>, kind: Option<Kind>) -> Result<LockState<'k>, Refusal> {
     let hold = match kind {
         None => return Ok(LockState::Free),
-        Some(Kind::String) => Hold::of_string(key.string(), key_deadline(key)),
+        Some(Kind::String) => ExclusiveHold::of_string(key.string(), key_deadline(key)),
         Some(Kind::Hash) => key
             // The field's name is the lock's owner. Read one byte more than the longest valid owner, or a longer name
             // could be truncated to a valid one and match the wrong client.
             .only_field::<{ MAX_OWNER_LEN + 1 }>()
-            .and_then(|(owner, count)| Hold::of_hash(owner, &count, key_deadline(key)))
+            .and_then(|(owner, count)| ExclusiveHold::of_hash(owner, &count, key_deadline(key)))
             .ok_or(Refusal::WrongType)?,
         _ => return Err(Refusal::WrongType),
     };
@@ -134,7 +134,7 @@ pub(super) fn is_held_by(
 ) -> Result<bool, Refusal> {
     let kind = key.kind();
     if kind == Some(Kind::SortedSet) {
-        return share_set::is_held_by(key, token, now);
+        return share_set::drop_expired_and_check_token(key, token, now);
     }
     Ok(match read_exclusive(key, kind)? {
         LockState::Exclusive(hold) => hold.token() == Some(token),
@@ -152,7 +152,7 @@ pub(super) fn next_expiry(key: &KeyView<'_>, now: UnixMillis) -> Option<Deadline
 }
 
 /// Stores a new grant to `owner`.
-pub(super) fn grant(
+pub(super) fn store_grant(
     key: &mut Key<'_>,
     owner: Owner<'_>,
     request: Option<RequestId<'_>>,

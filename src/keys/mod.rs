@@ -9,7 +9,7 @@ mod writes;
 pub(crate) use key::{
     HoldersSummary, has_module_format, summarize_holders, summarize_holders_with_token,
 };
-pub(crate) use slot::{check_slot_is_served, unused_key_in_slot};
+pub(crate) use slot::{check_multi_key_routing, unused_key_in_slot};
 pub(crate) use writes::{all_writes_refusal_text, is_out_of_memory};
 
 use arguments::Printable;
@@ -58,12 +58,13 @@ pub(crate) struct ServerKeyspace<'c> {
     /// Whether writes are allowed, or `None` if that is not known yet. The result of a probe is cached here, since a
     /// server that refuses writes does so for all keys.
     accepts_writes: Option<bool>,
-    /// How many more calls of `state` may remove expired holders from a shared lock. See `MAX_CLEANUPS`.
+    /// How many more calls of `prune_and_read_state` may remove expired holders from a shared lock. See `MAX_CLEANUPS`.
     expired_share_cleanups_left: u32,
 }
 
-/// How many calls of `state` per command or callback may also remove expired holders from a shared lock. This bounds
-/// the work when hundreds of locks are read. Other expired holders are ignored until a later command removes them.
+/// How many calls of `prune_and_read_state` per command or callback may also remove expired holders from a shared lock.
+/// This bounds the work when hundreds of locks are read. Other expired holders are ignored until a later command
+/// removes them.
 const MAX_CLEANUPS: u32 = 4;
 
 impl<'c> ServerKeyspace<'c> {
@@ -161,7 +162,7 @@ impl Drop for ServerKeyspace<'_> {
 }
 
 impl Keyspace for ServerKeyspace<'_> {
-    fn state(
+    fn prune_and_read_state(
         &mut self,
         lock: Lock<'_>,
         requester: Requester<'_>,
@@ -169,14 +170,14 @@ impl Keyspace for ServerKeyspace<'_> {
     ) -> Result<LockState<'_>, Refusal> {
         let drops = self.expired_share_cleanups_left > 0;
         self.expired_share_cleanups_left = self.expired_share_cleanups_left.saturating_sub(1);
-        key::state(self.open(lock), requester, now, drops)
+        key::read_state_and_drop_expired(self.open(lock), requester, now, drops)
     }
 
     fn can_read_other_keys(&self) -> bool {
         !self.ctx.is_in_cluster()
     }
 
-    fn is_exclusive(&mut self, lock: Lock<'_>) -> bool {
+    fn is_string_key(&mut self, lock: Lock<'_>) -> bool {
         self.open(lock).kind() == Some(Kind::String)
     }
 
@@ -196,7 +197,7 @@ impl Keyspace for ServerKeyspace<'_> {
         token: Token,
         write: &GrantWrite,
     ) {
-        key::grant(self.open(lock), owner, request, token, write);
+        key::store_grant(self.open(lock), owner, request, token, write);
     }
 
     fn put_record(&mut self, lock: Lock<'_>, put: &RecordWrite) {

@@ -10,14 +10,14 @@ use lock::lease::Deadline;
 use lock::permits::Permits;
 use lock::record::{Owner, OwnerBuf, RequestId, RequestIdBuf};
 use lock::refusal::Refusal;
-use lock::rules::{LockState, Requester, Share, Shares};
-use lock::share::{self, MARK, MAX_DEADLINE, Member, ShareSummary};
+use lock::rules::{LockState, Requester, Share, SharedLockView};
+use lock::share::{self, MARK, MAX_DEADLINE, Member, MultiPermitShare};
 use lock::time::UnixMillis;
 use module_api::{Key, KeyView, Kind, OpenKey, Scores, Side, Value, call};
 
 /// The score range of the permits whose leases are still valid at `now`: the `o:` members of shares with one permit,
 /// and the `p:` members of the others.
-fn unexpired_range(now: UnixMillis) -> Scores {
+fn unexpired_permits_range(now: UnixMillis) -> Scores {
     Scores {
         min: share::integer_to_score(now.0),
         max: share::integer_to_score(MAX_DEADLINE.0),
@@ -26,7 +26,7 @@ fn unexpired_range(now: UnixMillis) -> Scores {
 }
 
 /// The score range of the permits whose leases have expired at `now`.
-fn expired_range(now: UnixMillis) -> Scores {
+fn expired_permits_range(now: UnixMillis) -> Scores {
     Scores {
         min: 0.0,
         max: share::integer_to_score(now.0),
@@ -37,8 +37,8 @@ fn expired_range(now: UnixMillis) -> Scores {
 /// The score range of the holders of several permits whose deadline is at least `from`, and before `until`.
 fn multi_permit_holders_range(from: Deadline, until: Deadline) -> Scores {
     Scores {
-        min: ShareSummary::score_boundary(from),
-        max: ShareSummary::score_boundary(until),
+        min: MultiPermitShare::score_boundary(from),
+        max: MultiPermitShare::score_boundary(until),
         is_open: true,
     }
 }
@@ -74,7 +74,7 @@ fn deadline_range() -> Scores {
 const DROPPED_AT_ONCE: usize = 32;
 
 /// Reads a shared lock's state for one requester. If `drops` is true, also removes a batch of expired holders.
-pub(super) fn state<'k>(
+pub(super) fn read_state_and_drop_expired<'k>(
     set: &'k mut Key<'_>,
     requester: Requester<'_>,
     now: UnixMillis,
@@ -105,7 +105,7 @@ pub(super) fn state<'k>(
                 }),
         }
     });
-    Ok(LockState::Shared(Shares {
+    Ok(LockState::Shared(SharedLockView {
         own_share: own,
         permits_in_use: count,
         next_expiry,
@@ -140,7 +140,7 @@ fn share_of(set: &KeyView<'_>, owner: Owner<'_>, now: UnixMillis) -> Option<(Dea
     } else {
         // Go by the first permit, not by the summary. Expired permits are removed in order, so the share is whole if
         // that one is left. A summary can outlive its permits, and look valid to a server whose clock is behind.
-        let permits = ShareSummary::of_score(score)?.permits;
+        let permits = MultiPermitShare::of_score(score)?.permits;
         let first = share::permit_members(token_of(set, owner)?, permits).next()?;
         (share::deadline_of_score(set.score(&first)?)?, permits)
     };
@@ -149,7 +149,7 @@ fn share_of(set: &KeyView<'_>, owner: Owner<'_>, now: UnixMillis) -> Option<(Dea
 
 /// The token and permits of `owner`'s share, if it has several.
 fn multi_permit_share_of(set: &KeyView<'_>, owner: Owner<'_>) -> Option<(Token, Permits)> {
-    let summary = ShareSummary::of_score(set.score(&share::holder_member(owner))?)?;
+    let summary = MultiPermitShare::of_score(set.score(&share::holder_member(owner))?)?;
     Some((token_of(set, owner)?, summary.permits))
 }
 
@@ -160,7 +160,7 @@ fn multi_permit_lease_members(
     deadline: Deadline,
     permits: Permits,
 ) -> impl Iterator<Item = (f64, Member)> {
-    let summary = ShareSummary { deadline, permits };
+    let summary = MultiPermitShare { deadline, permits };
     // Permits have equal scores, so the server compares their names. It compares the fewest if each is inserted before
     // all others, and removed from the front.
     share::permit_members(token, permits)
@@ -176,7 +176,10 @@ fn cap_at_key_expiry(set: &KeyView<'_>, of_share: Deadline) -> Deadline {
 
 /// When the next share expires, or `None` if all have expired.
 pub(super) fn next_expiry(set: &KeyView<'_>, now: UnixMillis) -> Option<Deadline> {
-    capped_deadline_of_score(set, first_score(set, unexpired_range(now), Side::Lowest)?)
+    capped_deadline_of_score(
+        set,
+        first_score(set, unexpired_permits_range(now), Side::Lowest)?,
+    )
 }
 
 /// Converts a score to a deadline, capped at the key's expiry.
@@ -185,7 +188,7 @@ fn capped_deadline_of_score(set: &KeyView<'_>, score: f64) -> Option<Deadline> {
 }
 
 /// Whether an unexpired share has this token. Also removes a batch of expired shares.
-pub(super) fn is_held_by(
+pub(super) fn drop_expired_and_check_token(
     set: &mut Key<'_>,
     token: Token,
     now: UnixMillis,
@@ -237,7 +240,7 @@ fn count_permits(set: &mut OpenKey<'_>, now: UnixMillis) -> usize {
         }
     });
     // Fall back to a scan if `ZCOUNT` is renamed or disabled.
-    count.unwrap_or_else(|| members(set, unexpired_range(now)).len())
+    count.unwrap_or_else(|| members(set, unexpired_permits_range(now)).len())
 }
 
 /// Summarizes a shared lock's current holders, and lists up to `count` of them, earliest expiry first.
@@ -260,7 +263,8 @@ pub(super) fn summarize_holders(
     if some.len() < in_use {
         let lasting = multi_permit_holders_range(Deadline(now.0), MAX_DEADLINE);
         set.walk(lasting, Side::Lowest, |_, score| {
-            let permits = ShareSummary::of_score(score).map_or(1, |summary| summary.permits.get());
+            let permits =
+                MultiPermitShare::of_score(score).map_or(1, |summary| summary.permits.get());
             extra_permits += usize::from(permits - 1);
             true
         });
@@ -303,7 +307,7 @@ fn earliest_expiring_holders(
     count: usize,
 ) -> Vec<(f64, Member)> {
     let mut found = Vec::new();
-    let mut range = unexpired_range(now);
+    let mut range = unexpired_permits_range(now);
     let mut skips = 0;
     while skips <= count {
         let mut permits_at = None;
@@ -324,7 +328,7 @@ fn earliest_expiring_holders(
         let most = found.len() + count;
         let lasting = multi_permit_holders_range(Deadline(now.0), MAX_DEADLINE);
         set.walk(lasting, Side::Lowest, |member, score| {
-            if let Some(summary) = ShareSummary::of_score(score) {
+            if let Some(summary) = MultiPermitShare::of_score(score) {
                 found.push((
                     share::integer_to_score(summary.deadline.0),
                     Member::from_slice(member),
@@ -361,12 +365,12 @@ pub(super) fn add_share(
         // If the owner held this lock before, remove the member with its old request id. The id is part of the member's
         // name, so `ZADD` would not overwrite it.
         let request = request.map(|request| share::request_member(request, owner));
-        let mut earlier = grant_members_of_one(set, owner);
+        let mut earlier = owner_token_and_request_members(set, owner);
         earlier.retain(|member| {
             share::request_id_of(member, owner).is_some() && Some(member) != request.as_ref()
         });
         if !earlier.is_empty() {
-            remove(set, &earlier);
+            remove_members_or_delete_key(set, &earlier);
         }
     }
     if set.kind().is_none() {
@@ -382,16 +386,16 @@ pub(super) fn add_share(
     }
     members.push((by_token, share::token_member(owner)));
     members.extend(request.map(|request| (by_token, share::request_member(request, owner))));
-    add(set, &members);
+    add_and_update_expiry(set, &members);
 }
 
 /// Moves the deadline of an owner's share.
 pub(super) fn renew(set: &mut Key<'_>, owner: Owner<'_>, deadline: Deadline) {
     if let Some((token, permits)) = multi_permit_share_of(set, owner) {
         let members: Vec<_> = multi_permit_lease_members(owner, token, deadline, permits).collect();
-        add(set, &members);
+        add_and_update_expiry(set, &members);
     } else {
-        add(
+        add_and_update_expiry(
             set,
             &[(
                 share::integer_to_score(deadline.0),
@@ -403,12 +407,12 @@ pub(super) fn renew(set: &mut Key<'_>, owner: Owner<'_>, deadline: Deadline) {
 
 /// Removes `owner`'s share, and deletes the key if no other share is left.
 pub(super) fn remove_share(set: &mut Key<'_>, owner: Owner<'_>) {
-    let mut members = grant_members_of_one(set, owner);
+    let mut members = owner_token_and_request_members(set, owner);
     members.push(share::holder_member(owner));
     if let Some((token, permits)) = multi_permit_share_of(set, owner) {
         members.extend(share::permit_members(token, permits));
     }
-    remove(set, &members);
+    remove_members_or_delete_key(set, &members);
 }
 
 /// Removes a batch of expired shares. Returns the next deadline, or `None` if no valid share is left.
@@ -425,7 +429,7 @@ fn drop_expired(set: &mut Key<'_>, now: UnixMillis) -> Option<Deadline> {
 fn drop_batch(set: &mut Key<'_>, now: UnixMillis, count: usize) {
     let mut gone = Vec::new();
     for range in [
-        expired_range(now),
+        expired_permits_range(now),
         multi_permit_holders_range(Deadline(0), Deadline(now.0)),
     ] {
         let most = gone.len() + count;
@@ -440,9 +444,9 @@ fn drop_batch(set: &mut Key<'_>, now: UnixMillis, count: usize) {
     let owners = gone
         .iter()
         .filter_map(|member| share::owner_of_holder_member(member));
-    let mut members = grant_members_of(set, &owners.collect::<Vec<_>>());
+    let mut members = token_and_request_members(set, &owners.collect::<Vec<_>>());
     members.append(&mut gone);
-    remove(set, &members);
+    remove_members_or_delete_key(set, &members);
 }
 
 /// The token of an owner's grant.
@@ -453,7 +457,7 @@ fn token_of(set: &KeyView<'_>, owner: Owner<'_>) -> Option<Token> {
 
 /// The token (`t:`) and request id (`r:`) members of these owners. On a quorum node, several owners can have the same
 /// token, so the members that are found by token must be filtered by owner.
-fn grant_members_of(set: &KeyView<'_>, owners: &[Owner<'_>]) -> Vec<Member> {
+fn token_and_request_members(set: &KeyView<'_>, owners: &[Owner<'_>]) -> Vec<Member> {
     let mut tokens: Vec<Token> = owners
         .iter()
         .filter_map(|owner| token_of(set, *owner))
@@ -461,7 +465,7 @@ fn grant_members_of(set: &KeyView<'_>, owners: &[Owner<'_>]) -> Vec<Member> {
     tokens.sort_unstable();
     tokens.dedup();
     let is_theirs = |member: &Member| {
-        share::owner_of_grant_member(member).is_some_and(|owner| owners.contains(&owner))
+        share::owner_of_token_scored_member(member).is_some_and(|owner| owners.contains(&owner))
     };
     tokens
         .into_iter()
@@ -470,32 +474,32 @@ fn grant_members_of(set: &KeyView<'_>, owners: &[Owner<'_>]) -> Vec<Member> {
         .collect()
 }
 
-/// Like [`grant_members_of`], but cheaper for one owner.
-fn grant_members_of_one(set: &KeyView<'_>, owner: Owner<'_>) -> Vec<Member> {
+/// Like [`token_and_request_members`], but cheaper for one owner.
+fn owner_token_and_request_members(set: &KeyView<'_>, owner: Owner<'_>) -> Vec<Member> {
     let Some(token) = token_of(set, owner) else {
         return Vec::new();
     };
     let mut found = members(set, token_range(token));
-    found.retain(|member| share::owner_of_grant_member(member) == Some(owner));
+    found.retain(|member| share::owner_of_token_scored_member(member) == Some(owner));
     found
 }
 
 /// The request id stored with `owner`'s share, if any.
 pub(super) fn request_id_of_share(set: &KeyView<'_>, owner: Owner<'_>) -> Option<RequestIdBuf> {
-    grant_members_of_one(set, owner)
+    owner_token_and_request_members(set, owner)
         .iter()
         .find_map(|member| share::request_id_of(member, owner))
         .map(RequestIdBuf::from)
 }
 
 /// Adds or updates members, and updates the key's expiry.
-fn add(set: &mut Key<'_>, members: &[(f64, Member)]) {
+fn add_and_update_expiry(set: &mut Key<'_>, members: &[(f64, Member)]) {
     set.add_members(members);
     update_key_expiry(set);
 }
 
 /// Removes members, or deletes the whole key if no share would remain.
-fn remove(set: &mut Key<'_>, members: &[Member]) {
+fn remove_members_or_delete_key(set: &mut Key<'_>, members: &[Member]) {
     // The search below is quadratic. That suits a batch of single permits, with up to three members each, but not the
     // permits of a large share.
     if members.len() > 3 * DROPPED_AT_ONCE {

@@ -40,7 +40,7 @@ fn hashed_part(key: &[u8]) -> &[u8] {
 /// While a slot migrates, a key that is missing here may be on the other node. Checking the keys one by one would not
 /// detect that, because an importing node accepts any single key after `ASKING`. So all keys go into one `EXISTS`,
 /// which the server then refuses if some are missing.
-pub(crate) fn check_slot_is_served<'k>(
+pub(crate) fn check_multi_key_routing<'k>(
     ctx: Context<'_>,
     keys: impl IntoIterator<Item = &'k [u8]>,
 ) -> Result<(), Error> {

@@ -17,12 +17,12 @@ pub(super) enum WriteProbeOutcome {
     NotHere,
 }
 
-/// Tests whether `key` can be written, by probing with `PEXPIREAT key 1 GT`. The server checks it like any write command,
-/// but `GT` keeps it from changing the expiry. A cluster node refuses it if the slot has moved, or if the slot is
-/// migrating and the key is already gone.
+/// Tests whether `key` can be written, by probing with `PEXPIREAT key 1 GT`. The server checks it like any write
+/// command, but `GT` keeps it from changing the expiry. A cluster node refuses it if the slot has moved, or if the slot
+/// is migrating and the key is already gone.
 pub(super) fn probe_write(ctx: Context<'_>, key: &[u8]) -> WriteProbeOutcome {
     match probe_expiry(ctx, key) {
-        Value::Error(_, kind) if refuses_all_writes(kind) => WriteProbeOutcome::NotNow,
+        Value::Error(_, kind) if means_all_writes_refused(kind) => WriteProbeOutcome::NotNow,
         Value::Error(..) => WriteProbeOutcome::NotHere,
         _ => WriteProbeOutcome::Yes,
     }
@@ -31,7 +31,7 @@ pub(super) fn probe_write(ctx: Context<'_>, key: &[u8]) -> WriteProbeOutcome {
 /// If the server currently refuses all writes, returns the text of its error.
 pub(crate) fn all_writes_refusal_text(ctx: Context<'_>, key: &[u8]) -> Option<Vec<u8>> {
     match probe_expiry(ctx, key) {
-        Value::Error(text, kind) if refuses_all_writes(kind) => Some(text),
+        Value::Error(text, kind) if means_all_writes_refused(kind) => Some(text),
         _ => None,
     }
 }
@@ -42,7 +42,7 @@ fn probe_expiry(ctx: Context<'_>, key: &[u8]) -> Value {
 
 /// Whether an `RM_Call` error means that all writes are refused: `ESPIPE` (`NotSeekable`), `EROFS` or `ENETDOWN`. The
 /// server sets `ESPIPE` when, for example, it has too few replicas or cannot write to disk.
-fn refuses_all_writes(kind: ErrorKind) -> bool {
+fn means_all_writes_refused(kind: ErrorKind) -> bool {
     matches!(
         kind,
         ErrorKind::NotSeekable | ErrorKind::ReadOnlyFilesystem | ErrorKind::NetworkDown

@@ -17,8 +17,8 @@ impl Locks {
     /// voted tokens. Then records whether the AOF can be trusted to have all locks and votes.
     pub(super) fn read_startup_files(&mut self, ctx: Context<'_>) {
         let quiet = &mut self.quiet;
-        quiet.locks_marker = MarkerFile::check_on_disk(path_beside_aof(ctx, "quiet-locks"));
-        quiet.votes_marker = MarkerFile::check_on_disk(path_beside_aof(ctx, "quiet-votes"));
+        quiet.locks_marker = MarkerFile::from_disk(path_beside_aof(ctx, "quiet-locks"));
+        quiet.votes_marker = MarkerFile::from_disk(path_beside_aof(ctx, "quiet-votes"));
         let (ceiling, highest) = TokenCeiling::read(ctx, path_beside_aof(ctx, "tokens"));
         quiet.token_ceiling = ceiling;
         self.engine
@@ -35,7 +35,7 @@ impl Locks {
     /// Writes the marker files that flag the AOF as incomplete, if it may lack locks. An AOF that is disabled or not
     /// synced on every write is flagged too, since the server may restart with settings under which it would trust that
     /// file.
-    pub(crate) fn write_markers(&mut self, ctx: Context<'_>) {
+    pub(crate) fn write_markers_if_aof_untrusted(&mut self, ctx: Context<'_>) {
         self.quiet.is_aof_durable = syncs_every_write(ctx);
         self.write_missing_markers(ctx);
     }
@@ -54,7 +54,7 @@ impl Locks {
         for (marker, quiet) in self.markers() {
             let has_file = is_durable || ctx.has_aof() || marker.has_aof_folder();
             if has_file && aof_may_lack_locks(ctx, is_durable, quiet) {
-                marker.write(ctx);
+                marker.write_if_missing(ctx);
             }
         }
     }

@@ -55,7 +55,10 @@ impl Locks {
         votes.begin(self.quorum_max_ttl_ms, passed_ms, now);
         let longest = self.engine.max_ttl.longest_lease_ms(now);
         if longest > 0 && !ctx.is_replica() {
-            self.quiet.failover.isolation.begin_as_primary();
+            self.quiet
+                .failover
+                .isolation
+                .reset_assuming_unseen_servers();
             let ms = failover_timing(ctx, longest).quiet_ms;
             if has_needed_replicas(ctx) {
                 self.engine.quiet.begin(ms, passed_ms, now);
@@ -63,7 +66,7 @@ impl Locks {
                 self.engine.quiet.begin_with_pending_countdown(ms);
             }
         }
-        self.write_markers(ctx);
+        self.write_markers_if_aof_untrusted(ctx);
     }
 
     /// If the server is starting from an AOF that is known to have all locks, ends the pause in granting (the quiet
@@ -95,9 +98,9 @@ impl Locks {
             self.engine.quiet.start_countdown(now.monotonic.as_millis());
         }
         if self.quiet.replica_dependence != ReplicaDependence::Irrelevant {
-            self.record_enough_replicas(ctx);
+            self.record_time_if_enough_replicas(ctx);
         }
-        self.send_proof(ctx);
+        self.record_successor_and_send_proof(ctx);
         self.remove_unneeded_markers(ctx);
         self.quiet.report.log_grant_pause(ctx, self.engine.quiet);
         self.quiet.report.log_vote_pause(ctx, self.quiet.vote_pause);
@@ -147,7 +150,7 @@ impl Locks {
         }
         self.quiet.replica_dependence = replicas;
         self.update_doubt(ctx);
-        self.record_enough_replicas(ctx);
+        self.record_time_if_enough_replicas(ctx);
     }
 }
 
@@ -166,7 +169,7 @@ pub(crate) fn end_quiet(ctx: Context<'_>, locks: &mut Locks) {
 ///
 /// The first call after the pause also makes the node's current time the lower bound for new tokens. The node may have
 /// forgotten its earlier tokens, and could otherwise accept a lower one from a coordinator whose clock is behind.
-pub(crate) fn check_may_vote(locks: &mut Locks) -> Result<(), Error> {
+pub(crate) fn admit_quorum_request(locks: &mut Locks) -> Result<(), Error> {
     locks.quiet.report.is_quorum_node = true;
     if locks.vote_pause_left_ms() > 0 {
         return Err(Error::MayNotVote);

@@ -53,12 +53,12 @@ impl Locks {
 
     pub(crate) fn on_primary_link_up(&mut self, ctx: Context<'_>) {
         self.quiet.failover.on_synced();
-        self.send_proof(ctx);
+        self.record_successor_and_send_proof(ctx);
     }
 
     /// Records the time at which this primary last had enough replicas. A failover proof is accepted only if the old
     /// and the new primary both had enough replicas within a limited time of each other.
-    pub(super) fn record_enough_replicas(&mut self, ctx: Context<'_>) {
+    pub(super) fn record_time_if_enough_replicas(&mut self, ctx: Context<'_>) {
         if self.engine.max_ttl.millis() == 0 || ctx.is_replica() {
             return;
         }
@@ -83,7 +83,7 @@ impl Locks {
 
     /// Records which primary this demoted server replicates from, once the link is up. In a cluster, also sends the new
     /// primary a `Proof` that no lock is missing, and resends it on each call for `SEND_FOR_MS`.
-    pub(super) fn send_proof(&mut self, ctx: Context<'_>) {
+    pub(super) fn record_successor_and_send_proof(&mut self, ctx: Context<'_>) {
         if let Ok(proof) = self.issue_proof(ctx)
             && ctx.is_in_cluster()
         {
@@ -114,7 +114,7 @@ impl Locks {
         if self.engine.quiet.left_ms(clocks()) == 0 {
             return Ok(());
         }
-        self.record_enough_replicas(ctx);
+        self.record_time_if_enough_replicas(ctx);
         let first_own_byte = replication_info_number(ctx, c"second_repl_offset").unwrap_or(0);
         let new = NewPrimary {
             id: replication_id(ctx, c"master_replid"),

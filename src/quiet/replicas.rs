@@ -15,7 +15,7 @@ impl Locks {
     /// should request acknowledgements from the replicas.
     pub(super) fn update_doubt(&mut self, ctx: Context<'_>) -> bool {
         SyncRequests::flush(self);
-        let seen = self.replication_state(ctx);
+        let seen = self.replication_state_if_protected(ctx);
         let (isolation, now) = (&mut self.quiet.failover.isolation, clocks());
         let doubt = if let Some(seen) = &seen {
             let longest = self
@@ -51,7 +51,7 @@ impl Locks {
     }
 
     /// Reads the replication state. Returns `None` on a replica, or if `lock.max-ttl` or `min-replicas-to-write` is 0.
-    fn replication_state(&self, ctx: Context<'_>) -> Option<ReplicationState> {
+    fn replication_state_if_protected(&self, ctx: Context<'_>) -> Option<ReplicationState> {
         let is_protected = self.quiet.replica_dependence == ReplicaDependence::Needed
             && self.engine.max_ttl.millis() > 0;
         if !is_protected || ctx.is_replica() {
@@ -62,7 +62,7 @@ impl Locks {
             is_min_replicas_met: replication_info_number(ctx, c"min_slaves_good_slaves")? >= needed,
             position: replication_position(ctx),
             acknowledged_offsets: acknowledged_offsets(ctx),
-            needed_replicas: usize::try_from(needed).ok()?,
+            min_replicas_to_write: usize::try_from(needed).ok()?,
             is_in_cluster: ctx.is_in_cluster(),
         })
     }

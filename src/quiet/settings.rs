@@ -3,7 +3,7 @@
 //! If `CONFIG` is disabled or renamed, each duration falls back to the longer of its default and its startup value.
 
 use crate::doctor::startup::StartupConfig;
-use lock::failover::FailoverTiming;
+use lock::failover::EarliestGrantSettings;
 use module_api::Context;
 use std::sync::OnceLock;
 
@@ -14,7 +14,7 @@ const DEFAULT_NODE_TIMEOUT_MS: u64 = 15_000;
 const MAX_LAG: &str = "min-replicas-max-lag";
 const NODE_TIMEOUT: &str = "cluster-node-timeout";
 const REPLICAS_TO_WRITE: &str = "min-replicas-to-write";
-/// The settings that [`numeric_setting`] can read.
+/// The settings that [`numeric_setting_or_estimate`] can read.
 const NUMBERS: [&str; 3] = [MAX_LAG, NODE_TIMEOUT, REPLICAS_TO_WRITE];
 
 /// Computes how long to pause grants after a restart or failover, for leases of up to `longest_ms`.
@@ -22,15 +22,19 @@ const NUMBERS: [&str; 3] = [MAX_LAG, NODE_TIMEOUT, REPLICAS_TO_WRITE];
 /// The pause is `longest_ms` plus the time for which the old primary may keep granting. With `min-replicas-to-write`,
 /// that time is `min-replicas-max-lag` plus two seconds, since the server counts lag in whole seconds and checks it
 /// once a second. In a cluster, `cluster-node-timeout` is used instead if it is longer.
-pub(super) fn failover_timing(ctx: Context<'_>, longest_ms: u64) -> FailoverTiming {
-    let lag = numeric_setting(ctx, MAX_LAG, DEFAULT_LAG_S).saturating_add(2);
+pub(super) fn failover_timing(ctx: Context<'_>, longest_ms: u64) -> EarliestGrantSettings {
+    let lag = numeric_setting_or_estimate(ctx, MAX_LAG, DEFAULT_LAG_S).saturating_add(2);
     let lag_ms = lag.saturating_mul(1_000);
     let others_grant_ms = if ctx.is_in_cluster() {
-        lag_ms.max(numeric_setting(ctx, NODE_TIMEOUT, DEFAULT_NODE_TIMEOUT_MS))
+        lag_ms.max(numeric_setting_or_estimate(
+            ctx,
+            NODE_TIMEOUT,
+            DEFAULT_NODE_TIMEOUT_MS,
+        ))
     } else {
         lag_ms
     };
-    FailoverTiming {
+    EarliestGrantSettings {
         quiet_ms: longest_ms.saturating_add(others_grant_ms),
         max_replica_lag_ms: lag_ms,
         needed_replicas: needed_replicas(ctx),
@@ -39,13 +43,15 @@ pub(super) fn failover_timing(ctx: Context<'_>, longest_ms: u64) -> FailoverTimi
 
 /// The value of `min-replicas-to-write`, or 0 if `min-replicas-max-lag 0` has disabled that check.
 pub(super) fn needed_replicas(ctx: Context<'_>) -> u64 {
-    good_replicas(ctx).map_or(0, |_| numeric_setting(ctx, REPLICAS_TO_WRITE, 1))
+    good_replicas(ctx).map_or(0, |_| {
+        numeric_setting_or_estimate(ctx, REPLICAS_TO_WRITE, 1)
+    })
 }
 
 /// Reads a numeric server setting. If `CONFIG` is unavailable, returns the larger of `assumed` and the value in the
 /// startup configuration. The startup value alone is not reliable, since it may have been changed through a renamed
 /// `CONFIG`.
-fn numeric_setting(ctx: Context<'_>, name: &str, assumed: u64) -> u64 {
+fn numeric_setting_or_estimate(ctx: Context<'_>, name: &str, assumed: u64) -> u64 {
     // Holds only numbers, because nothing frees a static when the module is unloaded.
     static WRITTEN: OnceLock<[(&str, Option<u64>); NUMBERS.len()]> = OnceLock::new();
     ctx.setting(name).parse().unwrap_or_else(|_| {
@@ -67,7 +73,8 @@ fn good_replicas(ctx: Context<'_>) -> Option<u64> {
 
 /// Whether `min-replicas-to-write` is met, or is not in effect.
 pub(super) fn has_needed_replicas(ctx: Context<'_>) -> bool {
-    good_replicas(ctx).is_none_or(|good| good >= numeric_setting(ctx, REPLICAS_TO_WRITE, 1))
+    good_replicas(ctx)
+        .is_none_or(|good| good >= numeric_setting_or_estimate(ctx, REPLICAS_TO_WRITE, 1))
 }
 
 /// Whether the settings show that every write is synced to the AOF before its reply, and a restart loads that AOF. With

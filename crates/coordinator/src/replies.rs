@@ -24,7 +24,7 @@ pub(crate) fn reply_to(message: &Message) -> Result<Reply, Error> {
         } => return Ok(describe(infos, faults, *nodes)),
         Finished::NoNodes => return Err(Error::NoNodes),
     };
-    let ended = |done: rules::HoldUpdate| Ok(Reply::Integer((done as i8).into()));
+    let ended = |done: rules::ReleaseOrRenewResult| Ok(Reply::Integer((done as i8).into()));
     match *outcome {
         Outcome::Acquired { token, validity } => {
             let mut reply = vec![token_reply(token), Reply::unsigned(validity)];
@@ -33,9 +33,9 @@ pub(crate) fn reply_to(message: &Message) -> Result<Reply, Error> {
         }
         Outcome::NotAcquired => Ok(Reply::Nil),
         Outcome::Renewed { validity, .. } => Ok(Reply::unsigned(validity)),
-        Outcome::Released => ended(rules::HoldUpdate::Applied),
-        Outcome::NotYours => ended(rules::HoldUpdate::NotYours),
-        Outcome::NoLock => ended(rules::HoldUpdate::NoLock),
+        Outcome::Released => ended(rules::ReleaseOrRenewResult::Applied),
+        Outcome::NotYours => ended(rules::ReleaseOrRenewResult::NotYours),
+        Outcome::NoLock => ended(rules::ReleaseOrRenewResult::NoLock),
         Outcome::NoQuorum(counts) => Err(Error::NoQuorum(reasons::describe(counts, failures))),
     }
 }

@@ -102,8 +102,11 @@ pub(super) fn find_cycle<C: Client>(
 
 /// Formats the text of the `DEADLOCK` error for an owner that would wait for a lock that it holds itself.
 pub(super) fn describe_self_deadlock(owner: Owner<'_>, lock: &[u8]) -> String {
-    let owner = printable(owner.bytes());
-    format!("{owner} waits for {} held by {owner}", printable(lock))
+    let owner = truncate_and_escape(owner.bytes());
+    format!(
+        "{owner} waits for {} held by {owner}",
+        truncate_and_escape(lock)
+    )
 }
 
 /// Whether another request may depend on the new waiter's owner releasing a lock. If not, there is no cycle through
@@ -124,7 +127,7 @@ fn may_be_waited_for<C: Client>(
 
 fn has_share(keys: &mut impl Keyspace, lock: &LockName, owner: &OwnerBuf, now: UnixMillis) -> bool {
     let requester = Requester::for_owner(owner.as_owner());
-    matches!(keys.state(lock.as_lock(), requester, now), Ok(LockState::Shared(shares)) if shares.own_share.is_some())
+    matches!(keys.prune_and_read_state(lock.as_lock(), requester, now), Ok(LockState::Shared(shares)) if shares.own_share.is_some())
 }
 
 struct CycleSearch<'a, C: Client> {
@@ -153,7 +156,7 @@ impl<C: Client> CycleSearch<'_, C> {
                 .cloned();
             if wait.ticket.is_none() || before.is_none() {
                 for holder in self.blocking_holders(&wait, keys) {
-                    if !self.is_hold_undelivered(&wait.lock, &holder)
+                    if !self.is_hold_being_released(&wait.lock, &holder)
                         && self.follow_edge(&wait, &holder, false)
                     {
                         return Some(self.describe_cycle());
@@ -168,7 +171,7 @@ impl<C: Client> CycleSearch<'_, C> {
     }
 
     /// Whether `owner`'s hold is about to be released because its client disconnected before the reply.
-    fn is_hold_undelivered(&self, lock: &LockName, owner: &OwnerBuf) -> bool {
+    fn is_hold_being_released(&self, lock: &LockName, owner: &OwnerBuf) -> bool {
         let mut holds = self.undelivered_holds.iter();
         holds.any(|hold| {
             hold.keep_ms_and_rank.is_none() && hold.lock == *lock && hold.owner == *owner
@@ -179,13 +182,14 @@ impl<C: Client> CycleSearch<'_, C> {
     fn blocking_holders(&mut self, wait: &PendingWait, keys: &mut impl Keyspace) -> Vec<OwnerBuf> {
         if wait.ticket.is_some()
             && !keys.can_read_other_keys()
-            && let Some(CachedHolder::Exclusive(owner, _)) =
-                self.table.cached_holder(&wait.lock, self.new_waiter.now)
+            && let Some(CachedHolder::Exclusive(owner, _)) = self
+                .table
+                .valid_cached_holder(&wait.lock, self.new_waiter.now)
         {
             return vec![owner.clone()];
         }
         let requester = Requester::for_owner(self.new_waiter.owner.as_owner());
-        match keys.state(wait.lock.as_lock(), requester, self.new_waiter.now) {
+        match keys.prune_and_read_state(wait.lock.as_lock(), requester, self.new_waiter.now) {
             Ok(LockState::Exclusive(hold)) => Owner::new(&hold.owner)
                 .map(OwnerBuf::from)
                 .into_iter()
@@ -204,7 +208,7 @@ impl<C: Client> CycleSearch<'_, C> {
                 }
                 let known = self
                     .table
-                    .take_cached_sharers(&wait.lock, shares.highest_token);
+                    .take_cached_waiting_sharers(&wait.lock, shares.highest_token);
                 let sharers = self.waiting_sharers(&wait.lock, known, keys);
                 // If the search ran out of steps, `sharers` may be stale, and list owners that have released the lock.
                 // Following those could report a false deadlock.
@@ -214,7 +218,7 @@ impl<C: Client> CycleSearch<'_, C> {
                     Vec::new()
                 };
                 self.table
-                    .cache_sharers(&wait.lock, shares.highest_token, sharers);
+                    .cache_waiting_sharers(&wait.lock, shares.highest_token, sharers);
                 owners
             }
             _ => Vec::new(),
@@ -321,14 +325,14 @@ impl<C: Client> CycleSearch<'_, C> {
         while let Some(step) = next.and_then(|number| self.edges.get(number)) {
             cycle.push(format!(
                 "{} waits for {} {} {}",
-                printable(step.owner.as_owner().bytes()),
-                printable(&step.lock.key),
+                truncate_and_escape(step.owner.as_owner().bytes()),
+                truncate_and_escape(&step.lock.key),
                 if step.is_queued_behind {
                     "behind"
                 } else {
                     "held by"
                 },
-                printable(step.blocker.as_owner().bytes())
+                truncate_and_escape(step.blocker.as_owner().bytes())
             ));
             next = step.previous_edge_index;
         }
@@ -342,6 +346,6 @@ impl<C: Client> CycleSearch<'_, C> {
 }
 
 /// Truncates and escapes untrusted bytes for an error message.
-fn printable(bytes: &[u8]) -> String {
+fn truncate_and_escape(bytes: &[u8]) -> String {
     bytes.get(..64).unwrap_or(bytes).escape_ascii().to_string()
 }

@@ -50,7 +50,7 @@ pub(super) struct DeliveryReceipt(Rc<Cell<bool>>);
 
 impl DeliveryReceipt {
     /// Creates a flag that is already set, for a hold that a client may know about and that must never be undone.
-    pub(super) fn already_delivered() -> Self {
+    pub(super) fn new_delivered() -> Self {
         Self(Rc::new(Cell::new(true)))
     }
 

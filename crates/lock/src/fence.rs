@@ -92,7 +92,7 @@ impl HighestByLock {
 
     /// Raises the lock's bucket to `token`, unless the token is so far ahead of `now` that it is treated as forged.
     fn raise_bucket(&mut self, lock: Lock<'_>, token: Token, now: UnixMicros) {
-        if !TokenGenerator::is_forged(token, now) {
+        if !TokenGenerator::is_too_far_ahead(token, now) {
             let highest = self
                 .highest_by_bucket
                 .entry(Self::bucket_of(lock))
@@ -136,7 +136,7 @@ impl TokenGenerator {
     pub fn record_vote(&mut self, lock: Lock<'_>, token: Token, now: UnixMicros) {
         self.raise_highest_if_plausible(token, now);
         self.highest_by_lock_mut().raise_bucket(lock, token, now);
-        if !Self::is_forged(token, now) {
+        if !Self::is_too_far_ahead(token, now) {
             self.highest_voted = self.highest_voted.max(token.0);
         }
     }
@@ -166,7 +166,7 @@ impl TokenGenerator {
     /// Records the token of a grant of `lock`, so that later grants of that lock to a quorum coordinator get a higher
     /// one. Does nothing unless this server is a quorum node.
     #[inline]
-    pub fn raise_highest_of_lock(&mut self, lock: Lock<'_>, token: Token, now: UnixMicros) {
+    pub fn raise_bucket_if_quorum_node(&mut self, lock: Lock<'_>, token: Token, now: UnixMicros) {
         if let Some(by_lock) = &mut self.highest_by_lock {
             by_lock.raise_bucket(lock, token, now);
         }
@@ -182,7 +182,7 @@ impl TokenGenerator {
     }
 
     /// Whether a token is so far ahead of `now` that it is treated as forged.
-    pub fn is_forged(token: Token, now: UnixMicros) -> bool {
+    pub fn is_too_far_ahead(token: Token, now: UnixMicros) -> bool {
         token.0 > now.0.saturating_add(MAX_PROPOSED_AHEAD)
     }
 
@@ -243,7 +243,7 @@ mod tests {
         // A local grant (`mint`) of `OTHER` gets 10, which is above all quorum tokens (`mint_for_vote`) so far. The
         // next quorum token for `OTHER` must exceed that, so it is 11. `LOCK` is unaffected, and goes from 9 to 10.
         assert_eq!(fence.mint(UnixMicros(5)), Some(token(10)));
-        fence.raise_highest_of_lock(OTHER, token(10), UnixMicros(5));
+        fence.raise_bucket_if_quorum_node(OTHER, token(10), UnixMicros(5));
         let other = fence.mint_for_vote(OTHER, token(2), UnixMicros(1));
         assert_eq!(other, Some(token(11)));
         assert_eq!(propose(&mut fence, 3), Some(token(10)));

@@ -58,7 +58,7 @@ impl CachedHolder {
 
 /// The known holders of contended locks.
 #[derive(Debug, Default)]
-pub(super) struct HolderIndex {
+pub(super) struct ContendedHolderIndex {
     /// How many contended locks each owner holds exclusively.
     exclusive_counts: BTreeMap<OwnerBuf, usize>,
     /// The locks that are held in shared mode and that an exclusive request waits for. Locks with only shared waiters
@@ -66,7 +66,7 @@ pub(super) struct HolderIndex {
     shared_locks_with_waiting_writer: BTreeSet<LockName>,
 }
 
-impl HolderIndex {
+impl ContendedHolderIndex {
     /// Whether `owner` is cached as the exclusive holder of any contended lock.
     pub(super) fn holds_any_exclusively(&self, owner: &OwnerBuf) -> bool {
         self.exclusive_counts.contains_key(owner)

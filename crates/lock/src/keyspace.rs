@@ -38,7 +38,7 @@ pub trait Keyspace {
     /// Reads a lock's state for one requester. Fails if the key holds something other than a lock.
     ///
     /// May first remove a bounded number of expired shares. Any remaining expired shares are ignored.
-    fn state(
+    fn prune_and_read_state(
         &mut self,
         lock: Lock<'_>,
         requester: Requester<'_>,
@@ -52,7 +52,7 @@ pub trait Keyspace {
     }
 
     /// Whether the key holds a string, which is the type that this module uses for exclusive locks.
-    fn is_exclusive(&mut self, lock: Lock<'_>) -> bool;
+    fn is_string_key(&mut self, lock: Lock<'_>) -> bool;
 
     /// Lists the holders of a shared lock. Gives up and returns `None` if there are more than `limit`.
     fn sharers(&mut self, lock: Lock<'_>, limit: usize, now: UnixMillis) -> Option<Vec<OwnerBuf>>;

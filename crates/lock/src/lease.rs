@@ -51,7 +51,7 @@ impl Deadline {
     }
 
     /// The first instant at which the lease has expired, which is the start of the millisecond after the deadline.
-    pub fn expires_at(self) -> UnixMicros {
+    pub fn first_expired_instant(self) -> UnixMicros {
         UnixMillis(self.0.saturating_add(1)).as_micros()
     }
 }
@@ -91,10 +91,16 @@ mod tests {
             (9_000_000, 0),
         ] {
             let now = UnixMicros(now);
-            assert_eq!(deadline.expires_at().0.saturating_sub(now.0), left);
+            assert_eq!(
+                deadline.first_expired_instant().0.saturating_sub(now.0),
+                left
+            );
             assert_eq!(deadline.has_expired(now.as_millis()), left == 0);
         }
-        assert_eq!(Deadline(-1).expires_at(), UnixMicros(0));
-        assert_eq!(Deadline(i64::MAX).expires_at(), UnixMicros(u64::MAX));
+        assert_eq!(Deadline(-1).first_expired_instant(), UnixMicros(0));
+        assert_eq!(
+            Deadline(i64::MAX).first_expired_instant(),
+            UnixMicros(u64::MAX)
+        );
     }
 }

@@ -7,7 +7,9 @@ use super::name::Lock;
 use super::permits::Permits;
 use super::record::{Owner, OwnerBuf, RequestId, RequestIdBuf};
 use super::refusal::Refusal;
-use super::rules::{GrantWrite, Hold, LockState, RecordWrite, Requester, Share, Shares};
+use super::rules::{
+    ExclusiveHold, GrantWrite, LockState, RecordWrite, Requester, Share, SharedLockView,
+};
 use super::time::UnixMillis;
 use super::watchdog::ClientId;
 use std::collections::BTreeMap;
@@ -76,7 +78,7 @@ impl MemoryKeyspace {
 }
 
 impl Keyspace for MemoryKeyspace {
-    fn state(
+    fn prune_and_read_state(
         &mut self,
         lock: Lock<'_>,
         requester: Requester<'_>,
@@ -91,7 +93,9 @@ impl Keyspace for MemoryKeyspace {
         let rows = match self.get(lock) {
             None => return Ok(LockState::Free),
             Some(Value::Text(text, deadline)) => {
-                return Ok(LockState::Exclusive(Hold::of_string(text, *deadline)));
+                return Ok(LockState::Exclusive(ExclusiveHold::of_string(
+                    text, *deadline,
+                )));
             }
             Some(Value::Shares(rows)) => rows,
         };
@@ -101,7 +105,7 @@ impl Keyspace for MemoryKeyspace {
         let own = rows
             .iter()
             .find(|row| row.owner.as_owner() == requester.owner);
-        Ok(LockState::Shared(Shares {
+        Ok(LockState::Shared(SharedLockView {
             own_share: own.map(|row| Share {
                 token: Some(row.token),
                 deadline: row.deadline,
@@ -118,7 +122,7 @@ impl Keyspace for MemoryKeyspace {
         }))
     }
 
-    fn is_exclusive(&mut self, lock: Lock<'_>) -> bool {
+    fn is_string_key(&mut self, lock: Lock<'_>) -> bool {
         matches!(self.get(lock), Some(Value::Text(..)))
     }
 

@@ -19,7 +19,7 @@ impl WaitersByOwner {
         self.0.remove(&(owner.clone(), lock.clone(), ticket));
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(super) fn queue_entry_count(&self) -> usize {
         self.0.len()
     }
 

@@ -41,7 +41,7 @@ impl Permits {
     }
 
     /// How many renewals of one permit cost as much as `renewals` of these permits.
-    pub(crate) fn renewal_cost(self, renewals: u64) -> u64 {
+    pub(crate) fn equivalent_single_permit_renewals(self, renewals: u64) -> u64 {
         renewals + renewals * u64::from(self.0 - 1) * THOUSANDTHS_PER_PERMIT / 1_000
     }
 }

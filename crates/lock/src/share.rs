@@ -14,7 +14,7 @@
 //! the key expires at the latest deadline.
 //!
 //! Every permit in use is exactly one member with a deadline, so counting that range counts the permits. If a share has
-//! several, the score of its `o:<owner>` is therefore not a deadline but a [`ShareSummary`].
+//! several, the score of its `o:<owner>` is therefore not a deadline but a [`MultiPermitShare`].
 //!
 //! `lk1s` names the version of this layout. A set without it is not a lock, and is never modified.
 
@@ -39,7 +39,7 @@ pub const MAX_DEADLINE: Deadline = Deadline((1 << 53) - 1);
 /// An encoded member of the sorted set.
 pub type Member = EncodedBytes;
 
-/// The member whose score is the owner's deadline, or its [`ShareSummary`].
+/// The member whose score is the owner's deadline, or its [`MultiPermitShare`].
 pub fn holder_member(owner: Owner<'_>) -> Member {
     encode_member(HOLDER, owner)
 }
@@ -73,13 +73,13 @@ pub fn is_permit_member(member: &[u8]) -> bool {
 ///
 /// Summaries sort by deadline, so the expired ones are a range of scores too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ShareSummary {
+pub struct MultiPermitShare {
     /// Capped in the year 2255, when tokens run out too. The permits have the exact deadline.
     pub deadline: Deadline,
     pub permits: Permits,
 }
 
-impl ShareSummary {
+impl MultiPermitShare {
     /// A power of two, so that multiplying by it is exact.
     const SCALE: f64 = 9_007_199_254_740_992.0;
     const PER_MILLISECOND: i64 = MAX_PERMITS as i64;
@@ -145,7 +145,7 @@ pub fn request_id_of<'m>(member: &'m [u8], owner: Owner<'_>) -> Option<RequestId
 }
 
 /// Extracts the owner from a `t:` or `r:` member. `None` for any other member.
-pub fn owner_of_grant_member(member: &[u8]) -> Option<Owner<'_>> {
+pub fn owner_of_token_scored_member(member: &[u8]) -> Option<Owner<'_>> {
     owner_of_token_member(member).or_else(|| parse_request_member(member).map(|(_, owner)| owner))
 }
 
@@ -228,7 +228,7 @@ mod tests {
         let id = RequestId::new(b"r:1").expect("in range");
         let member = request_member(id, owner(b"a:\0"));
         assert_eq!(request_id_of(&member, owner(b"a:\0")), Some(id));
-        assert_eq!(owner_of_grant_member(&member), Some(owner(b"a:\0")));
+        assert_eq!(owner_of_token_scored_member(&member), Some(owner(b"a:\0")));
         for other in [&b"\0"[..], b"a", b"1:a:\0", b"x", &member] {
             assert_eq!(
                 request_id_of(&member, owner(other)),
@@ -236,7 +236,7 @@ mod tests {
                 "{}",
                 other.escape_ascii()
             );
-            assert_ne!(owner_of_grant_member(&member), Some(owner(other)));
+            assert_ne!(owner_of_token_scored_member(&member), Some(owner(other)));
         }
         for member in [
             &b"r:"[..],
@@ -253,7 +253,7 @@ mod tests {
                 "{}",
                 member.escape_ascii()
             );
-            assert_ne!(owner_of_grant_member(member), Some(owner(b"a")));
+            assert_ne!(owner_of_token_scored_member(member), Some(owner(b"a")));
         }
     }
 
@@ -281,8 +281,11 @@ mod tests {
 
     #[test]
     fn owner_of_grant_parses_only_token_and_request_members() {
-        assert_eq!(owner_of_grant_member(b"t:a"), Some(owner(b"a")));
-        assert_eq!(owner_of_grant_member(b"r:3:r:1:a:\0"), Some(owner(b"a:\0")));
+        assert_eq!(owner_of_token_scored_member(b"t:a"), Some(owner(b"a")));
+        assert_eq!(
+            owner_of_token_scored_member(b"r:3:r:1:a:\0"),
+            Some(owner(b"a:\0"))
+        );
         for member in [
             &b"lk1s"[..],
             b"",
@@ -298,7 +301,7 @@ mod tests {
             b"r:99999999999999999999:x:a",
         ] {
             assert_eq!(
-                owner_of_grant_member(member),
+                owner_of_token_scored_member(member),
                 None,
                 "{}",
                 member.escape_ascii()
@@ -320,7 +323,7 @@ mod tests {
         ] {
             assert_eq!(deadline_of_score(score), None, "{score}");
             assert_eq!(token_of_score(score), None, "{score}");
-            assert_eq!(ShareSummary::of_score(score), None, "{score}");
+            assert_eq!(MultiPermitShare::of_score(score), None, "{score}");
         }
         assert_eq!(deadline_of_score(-7.0), None);
         assert_eq!(
@@ -343,18 +346,18 @@ mod tests {
 
         /// A summary is neither a deadline nor a token, and sorts by its deadline.
         #[test]
-        fn summary_round_trips_through_its_score_and_sorts_by_deadline(at in 1..=ShareSummary::LATEST, permits in 2..=1_000_u64) {
+        fn summary_round_trips_through_its_score_and_sorts_by_deadline(at in 1..=MultiPermitShare::LATEST, permits in 2..=1_000_u64) {
             let permits = Permits::new(permits).expect("in range");
-            let summary = ShareSummary { deadline: Deadline(at), permits };
+            let summary = MultiPermitShare { deadline: Deadline(at), permits };
             let score = summary.score();
-            prop_assert_eq!(ShareSummary::of_score(score), Some(summary));
+            prop_assert_eq!(MultiPermitShare::of_score(score), Some(summary));
             prop_assert_eq!((deadline_of_score(score), token_of_score(score)), (None, None));
-            prop_assert!(ShareSummary::score_boundary(Deadline(at)) < score);
-            prop_assert!(score < ShareSummary::score_boundary(Deadline(at + 1)));
-            prop_assert_eq!(ShareSummary::of_score(integer_to_score(at)), None);
-            let latest = ShareSummary { deadline: MAX_DEADLINE, permits }.score();
-            prop_assert_eq!(ShareSummary::of_score(latest).map(|latest| latest.permits), Some(permits));
-            prop_assert!(score <= latest && latest < ShareSummary::score_boundary(MAX_DEADLINE));
+            prop_assert!(MultiPermitShare::score_boundary(Deadline(at)) < score);
+            prop_assert!(score < MultiPermitShare::score_boundary(Deadline(at + 1)));
+            prop_assert_eq!(MultiPermitShare::of_score(integer_to_score(at)), None);
+            let latest = MultiPermitShare { deadline: MAX_DEADLINE, permits }.score();
+            prop_assert_eq!(MultiPermitShare::of_score(latest).map(|latest| latest.permits), Some(permits));
+            prop_assert!(score <= latest && latest < MultiPermitShare::score_boundary(MAX_DEADLINE));
         }
 
         /// Members of different kinds never collide, nor do `r:` members with different owners or request ids.
@@ -378,8 +381,8 @@ mod tests {
                     prop_assert_ne!(one, other);
                 }
             }
-            prop_assert_eq!(owner_of_grant_member(&members[1]), Some(owner(&a)));
-            prop_assert_eq!(owner_of_grant_member(&members[2]), Some(owner(&a)));
+            prop_assert_eq!(owner_of_token_scored_member(&members[1]), Some(owner(&a)));
+            prop_assert_eq!(owner_of_token_scored_member(&members[2]), Some(owner(&a)));
             let same = request_member(request_id(&id_a), owner(&a)) == request_member(request_id(&id_b), owner(&b));
             prop_assert_eq!(same, (id_a, a) == (id_b, b));
         }

@@ -26,8 +26,8 @@ pub struct Stats {
     /// Renewal requests that found no matching hold.
     pub stale_renewals: u64,
     /// Renewals and releases whose `TOKEN` suggests that the owner had lost its lock, as judged by
-    /// `Engine::count_lost_lease`. Requests from quorum coordinators are not counted.
-    pub lost_leases: u64,
+    /// `Engine::count_if_lease_lost`. Requests from quorum coordinators are not counted.
+    pub suspected_lost_leases: u64,
     /// Locks granted to a waiter, for example after a release or an expiry.
     pub handovers: u64,
     /// Locks granted to a waiter after the previous lease expired.
@@ -37,7 +37,7 @@ pub struct Stats {
     /// Requests refused because they would have closed a cycle of waits.
     pub deadlocks: u64,
     /// Requests refused with `QUEUEFULL`, because a limit on waiters was reached.
-    pub queue_full: u64,
+    pub queue_full_refusals: u64,
     /// Locks granted to a blocked client that disconnected without learning of the grant.
     pub undelivered_grants: u64,
     /// Leases renewed by the watchdog.

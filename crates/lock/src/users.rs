@@ -14,7 +14,7 @@ pub struct User {
     pub(super) watches: Cell<usize>,
     /// How many renewals the watchdog makes per 1,000 seconds for all of this user's leases together, weighted by
     /// their permits.
-    pub(super) renewal_rate: Cell<u64>,
+    pub(super) weighted_renewals_per_1000_s: Cell<u64>,
 }
 
 impl User {
@@ -42,7 +42,7 @@ impl Users {
             name: name.into(),
             queue_entries: Cell::new(0),
             watches: Cell::new(0),
-            renewal_rate: Cell::new(0),
+            weighted_renewals_per_1000_s: Cell::new(0),
         });
         self.by_name.insert(name.into(), Rc::clone(&user));
         user

@@ -17,7 +17,7 @@ pub struct Wakeup {
 impl Wakeup {
     /// Adds a monotonic deadline, keeping whichever is earlier.
     #[must_use]
-    pub fn with_deadline(mut self, monotonic: Option<MonotonicMicros>) -> Self {
+    pub fn with_monotonic_deadline(mut self, monotonic: Option<MonotonicMicros>) -> Self {
         self.monotonic_deadline = match (self.monotonic_deadline, monotonic) {
             (Some(first), Some(other)) => Some(first.min(other)),
             (first, other) => first.or(other),

@@ -6,7 +6,7 @@ use crate::locks::Locks;
 use crate::reply;
 use arguments::{Options, Word, owner, required};
 use lock::record::RequestIdBuf;
-use lock::rules::{HoldUpdate, Requester};
+use lock::rules::{ReleaseOrRenewResult, Requester};
 use module_api::{Args, Context, Reply};
 use quorum::node::{Holder, PartEnded};
 
@@ -24,7 +24,7 @@ pub(crate) fn run(
     let owner = owner(required(&mut args)?.bytes())?;
     let options = Options::parse(&mut args, &[Word::Token])?;
 
-    let mut part = NodeLock::open(ctx, module, key);
+    let mut part = NodeLock::open_after_hand_overs(ctx, module, key);
     let of_share = part.request_id_of_share(owner);
     let holder = Holder {
         owner,
@@ -39,9 +39,9 @@ pub(crate) fn run(
             part.release(owner, token, remainder);
             return Ok(Reply::Bulk(attempt.0.to_string().into_bytes()));
         }
-        PartEnded::NotYours => HoldUpdate::NotYours,
-        PartEnded::NoLock => HoldUpdate::NoLock,
+        PartEnded::NotYours => ReleaseOrRenewResult::NotYours,
+        PartEnded::NoLock => ReleaseOrRenewResult::NoLock,
     };
-    part.module.engine.stats.stale_releases += 1;
+    part.module_state.engine.stats.stale_releases += 1;
     Ok(reply::hold_update(missed))
 }

@@ -7,7 +7,7 @@ use crate::quiet::check_quorum_ttl;
 use crate::reply;
 use arguments::{Options, Word, owner, required, ttl};
 use lock::record::RequestIdBuf;
-use lock::rules::{HoldUpdate, Requester};
+use lock::rules::{ReleaseOrRenewResult, Requester};
 use lock::time::{MonotonicMillis, Now};
 use module_api::{Args, Context, Reply};
 use quorum::node::{Extended, Holder};
@@ -26,7 +26,7 @@ pub(crate) fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Resul
 /// Builds the reply `[-1, time]`, which tells the coordinator that the owner's lock was missing on this node at `time`.
 pub(crate) fn no_lock_reply(time: u64) -> Reply {
     Reply::Array(vec![
-        reply::hold_update(HoldUpdate::NoLock),
+        reply::hold_update(ReleaseOrRenewResult::NoLock),
         Reply::unsigned(time),
     ])
 }
@@ -45,7 +45,7 @@ pub(crate) fn run_with_missing_reply(
     let options = Options::parse(&mut args, &[Word::Token])?;
     check_quorum_ttl(module, ttl)?;
 
-    let mut part = NodeLock::open(ctx, module, key);
+    let mut part = NodeLock::open_after_hand_overs(ctx, module, key);
     let of_share = part.request_id_of_share(owner);
     let holder = Holder {
         owner,
@@ -58,7 +58,7 @@ pub(crate) fn run_with_missing_reply(
         })?;
     let missed = match decision {
         Extended::Until(token, attempt, deadline) => {
-            part.module.engine.stats.renewals += 1;
+            part.module_state.engine.stats.renewals += 1;
             part.renew(owner, token, deadline);
             return Ok(Reply::Array(vec![
                 reply::token(token),
@@ -66,9 +66,9 @@ pub(crate) fn run_with_missing_reply(
                 Reply::Word(if is_shared { "shared" } else { "exclusive" }),
             ]));
         }
-        Extended::NotYours => reply::hold_update(HoldUpdate::NotYours),
+        Extended::NotYours => reply::hold_update(ReleaseOrRenewResult::NotYours),
         Extended::NoLock(at) => missing(at, part.now, is_shared),
     };
-    part.module.engine.stats.stale_renewals += 1;
+    part.module_state.engine.stats.stale_renewals += 1;
     Ok(missed)
 }

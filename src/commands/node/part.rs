@@ -5,7 +5,7 @@ use crate::clock::{clocks, wall_clock};
 use crate::error::Error;
 use crate::keys::ServerKeyspace;
 use crate::locks::Locks;
-use crate::quiet::{check_may_vote, check_quorum_ttl};
+use crate::quiet::{admit_quorum_request, check_quorum_ttl};
 use crate::reply;
 use lock::engine::observe_stored_token;
 use lock::fence::{Token, TokenGenerator};
@@ -24,14 +24,18 @@ pub(super) struct NodeLock<'c, 'm> {
     ctx: Context<'c>,
     lock: Lock<'c>,
     pub(super) keys: ServerKeyspace<'c>,
-    pub(super) module: &'m mut Locks,
+    pub(super) module_state: &'m mut Locks,
     pub(super) now: Now,
 }
 
 impl<'c, 'm> NodeLock<'c, 'm> {
     /// Opens the lock at `key`. If it has become free, it is first offered to the clients that wait for it on this
     /// server.
-    pub(super) fn open(ctx: Context<'c>, module: &'m mut Locks, key: Arg<'c>) -> Self {
+    pub(super) fn open_after_hand_overs(
+        ctx: Context<'c>,
+        module: &'m mut Locks,
+        key: Arg<'c>,
+    ) -> Self {
         let (mut keys, lock) = ServerKeyspace::with_key_argument(ctx, key);
         let now = clocks();
         module.engine.run_pending_hand_overs(&mut keys, lock, now);
@@ -39,7 +43,7 @@ impl<'c, 'm> NodeLock<'c, 'm> {
             ctx,
             lock,
             keys,
-            module,
+            module_state: module,
             now,
         }
     }
@@ -57,12 +61,14 @@ impl<'c, 'm> NodeLock<'c, 'm> {
         decide: impl FnOnce(&mut Node, &Found<'_>, &mut TokenGenerator) -> R,
     ) -> Result<R, Error> {
         let (lock, now) = (self.lock, self.now);
-        let state = self.keys.state(lock, requester, now.wall.as_millis())?;
+        let state = self
+            .keys
+            .prune_and_read_state(lock, requester, now.wall.as_millis())?;
         let Locks {
             engine,
             quorum_node: node,
             ..
-        } = &mut *self.module;
+        } = &mut *self.module_state;
         observe_stored_token(&mut engine.token_generator, &state, now);
         if let Some(token) = state.highest_token() {
             // A restart erases the in-memory record of voted tokens. Restore it from the stored lock.
@@ -77,7 +83,7 @@ impl<'c, 'm> NodeLock<'c, 'm> {
         let decision = decide(node, &found, &mut engine.token_generator);
         let peak = &mut engine.stats.waiters_peak;
         *peak = (*peak).max(engine.waits.len() + node.waiters());
-        self.module.notify_quorum_coordinators(self.ctx);
+        self.module_state.notify_quorum_coordinators(self.ctx);
         Ok(decision)
     }
 
@@ -88,7 +94,7 @@ impl<'c, 'm> NodeLock<'c, 'm> {
         token: Option<Token>,
         remainder: StateAfterRelease,
     ) {
-        let (engine, keys) = (&mut self.module.engine, &mut self.keys);
+        let (engine, keys) = (&mut self.module_state.engine, &mut self.keys);
         engine.stats.releases += 1;
         keys.emit_event(self.lock, LockEvent::Released);
         engine.apply_release(keys, self.lock, owner, token, remainder, self.now);
@@ -97,7 +103,7 @@ impl<'c, 'm> NodeLock<'c, 'm> {
     /// Releases the lock at a client's request: records how long it was held, and then calls `remove_hold`. Undoing a
     /// vote calls `remove_hold` directly, so that it is left out of the hold time statistics.
     pub(super) fn release(&mut self, owner: Owner<'_>, token: Token, remainder: StateAfterRelease) {
-        let monitor = &mut self.module.engine.monitor;
+        let monitor = &mut self.module_state.engine.monitor;
         monitor.record_release(self.lock, owner, token, self.now);
         self.remove_hold(owner, Some(token), remainder);
     }
@@ -105,7 +111,7 @@ impl<'c, 'm> NodeLock<'c, 'm> {
     /// Sets the deadline of `owner`'s lease, and emits the renewal event. If `deadline` is `None`, the lease is left
     /// unchanged.
     pub(super) fn renew(&mut self, owner: Owner<'_>, token: Token, deadline: Option<Deadline>) {
-        let (engine, keys) = (&mut self.module.engine, &mut self.keys);
+        let (engine, keys) = (&mut self.module_state.engine, &mut self.keys);
         if let Some(deadline) = deadline {
             keys.set_lease_deadline(self.lock, owner, deadline);
         }
@@ -123,7 +129,7 @@ impl<'c, 'm> NodeLock<'c, 'm> {
         let request = ballot.as_acquire().request_id;
         let token = match decision {
             Voted::Granted(token, write) => {
-                self.module.engine.stats.votes += 1;
+                self.module_state.engine.stats.votes += 1;
                 self.keys
                     .store_grant(self.lock, owner, request, token, &write);
                 self.keys.emit_event(self.lock, LockEvent::Acquired);
@@ -140,7 +146,7 @@ impl<'c, 'm> NodeLock<'c, 'm> {
                 token
             }
             Voted::Refused => {
-                self.module.engine.stats.refused_votes += 1;
+                self.module_state.engine.stats.refused_votes += 1;
                 return Ok(Reply::Nil);
             }
             Voted::NoTokenLeft => return Err(Refusal::NoTokenLeft.into()),
@@ -175,7 +181,7 @@ pub(in crate::commands) fn free_released_quorum_lock(
     if lock.db == DB
         && module.quorum_node.remembers(lock)
         && let Ok(LockState::Free) =
-            keys.state(lock, Requester::for_owner(owner), now.wall.as_millis())
+            keys.prune_and_read_state(lock, Requester::for_owner(owner), now.wall.as_millis())
     {
         module.quorum_node.key_deleted(lock, now);
         module.notify_quorum_coordinators(ctx);
@@ -184,14 +190,14 @@ pub(in crate::commands) fn free_released_quorum_lock(
 
 /// Checks that this node may vote, that `ttl` is within `lock.quorum-max-ttl`, and that the token is not implausibly
 /// far ahead of this node's clock. Tokens are based on timestamps.
-pub(super) fn check_may_grant(
+pub(super) fn check_vote_preconditions(
     module: &mut Locks,
     (token, name): (Token, &'static str),
     ttl: Ttl,
 ) -> Result<(), Error> {
-    if TokenGenerator::is_forged(token, wall_clock()) {
+    if TokenGenerator::is_too_far_ahead(token, wall_clock()) {
         return Err(Error::TokenAhead(name));
     }
     check_quorum_ttl(module, ttl)?;
-    check_may_vote(module)
+    admit_quorum_request(module)
 }

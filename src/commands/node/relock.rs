@@ -1,6 +1,6 @@
 //! `LOCK.NODE RELOCK key owner ttl token attempt at within [SHARED]`
 
-use super::part::{NodeLock, check_may_grant};
+use super::part::{NodeLock, check_vote_preconditions};
 use crate::error::Error;
 use crate::locks::Locks;
 use arguments::{Options, Word, millis, owner, required, token, ttl, unsigned};
@@ -11,7 +11,7 @@ use quorum::node::{Ballot, Window};
 
 /// Restores a quorum lock that is missing on this node, but is still held on a majority of nodes.
 pub(crate) fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Result<Reply, Error> {
-    run_with_window(ctx, args, module, |at, within, _| Window {
+    run_with_restore_window(ctx, args, module, |at, within, _| Window {
         at: MonotonicMillis(at),
         within,
     })
@@ -19,7 +19,7 @@ pub(crate) fn run(ctx: Context<'_>, args: Args<'_>, module: &mut Locks) -> Resul
 
 /// Like [`run`], but calls `window` to convert the command's `at` and `within` arguments into the period in which the
 /// lock may be restored.
-pub(crate) fn run_with_window(
+pub(crate) fn run_with_restore_window(
     ctx: Context<'_>,
     mut args: Args<'_>,
     module: &mut Locks,
@@ -33,13 +33,13 @@ pub(crate) fn run_with_window(
     let at = millis(required(&mut args)?.bytes(), "at")?;
     let within = millis(required(&mut args)?.bytes(), "within")?;
     let options = Options::parse(&mut args, &[Word::Shared])?;
-    check_may_grant(module, (token, "token"), ttl)?;
+    check_vote_preconditions(module, (token, "token"), ttl)?;
     if ctx.is_out_of_memory() {
         return Err(Error::OutOfMemory);
     }
     let ballot = Ballot::new(owner, ttl, attempt, options.shared.is_some());
 
-    let mut part = NodeLock::open(ctx, module, key);
+    let mut part = NodeLock::open_after_hand_overs(ctx, module, key);
     let window = window(at, within, part.now);
     let decision = part
         .decide_and_notify(ballot.as_acquire().requester(), |node, found, fence| {

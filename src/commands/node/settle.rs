@@ -1,6 +1,6 @@
 //! `LOCK.NODE SETTLE key owner ttl attempt from to [SHARED]`
 
-use super::part::{NodeLock, check_may_grant};
+use super::part::{NodeLock, check_vote_preconditions};
 use crate::error::Error;
 use crate::locks::Locks;
 use arguments::{Options, Word, owner, required, token, ttl, unsigned};
@@ -21,10 +21,10 @@ pub(crate) fn run(
     let from = token(required(&mut args)?.bytes(), "from")?;
     let to = token(required(&mut args)?.bytes(), "to")?;
     let options = Options::parse(&mut args, &[Word::Shared])?;
-    check_may_grant(module, (to, "to"), ttl)?;
+    check_vote_preconditions(module, (to, "to"), ttl)?;
     let ballot = Ballot::new(owner, ttl, attempt, options.shared.is_some());
 
-    let mut part = NodeLock::open(ctx, module, key);
+    let mut part = NodeLock::open_after_hand_overs(ctx, module, key);
     let decision = part
         .decide_and_notify(ballot.as_acquire().requester(), |node, found, fence| {
             node.settle(found, &ballot, (from, to), fence)

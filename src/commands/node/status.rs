@@ -3,7 +3,7 @@
 use crate::clock::wall_clock;
 use crate::error::Error;
 use crate::locks::Locks;
-use crate::quiet::check_may_vote;
+use crate::quiet::admit_quorum_request;
 use module_api::{Args, Context, Reply};
 
 /// A health check that fails if this node cannot vote. It has no key, so it needs no key permission.
@@ -17,7 +17,7 @@ pub(crate) fn run(
     if args.next().is_some() {
         return Err(arguments::Error::WrongArity.into());
     }
-    check_may_vote(module)?;
+    admit_quorum_request(module)?;
     if ctx.is_out_of_memory() {
         return Err(Error::OutOfMemory);
     }

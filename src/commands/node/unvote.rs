@@ -5,7 +5,7 @@ use crate::error::Error;
 use crate::locks::Locks;
 use crate::reply;
 use arguments::{Options, Word, owner, required, unsigned};
-use lock::rules::{HoldUpdate, Requester};
+use lock::rules::{ReleaseOrRenewResult, Requester};
 use module_api::{Args, Context, Reply};
 use quorum::attempt::Attempt;
 
@@ -27,15 +27,15 @@ pub(crate) fn run(
         request_id: id.as_request(),
         ..Requester::for_owner(owner)
     };
-    let mut part = NodeLock::open(ctx, module, key);
+    let mut part = NodeLock::open_after_hand_overs(ctx, module, key);
     let decision = part.decide_and_notify(requester, |node, found, _| {
         node.unvote(found, owner, attempt, waiter.as_ref())
     })?;
     Ok(match decision {
         Some((token, remainder)) => {
             part.remove_hold(owner, token, remainder);
-            reply::hold_update(HoldUpdate::Applied)
+            reply::hold_update(ReleaseOrRenewResult::Applied)
         }
-        None => reply::hold_update(HoldUpdate::NotYours),
+        None => reply::hold_update(ReleaseOrRenewResult::NotYours),
     })
 }

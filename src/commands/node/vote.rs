@@ -1,6 +1,6 @@
 //! `LOCK.NODE VOTE key owner ttl token attempt [SHARED] [PLACE place]`
 
-use super::part::{NodeLock, check_may_grant, waiter_of_place};
+use super::part::{NodeLock, check_vote_preconditions, waiter_of_place};
 use crate::error::Error;
 use crate::locks::Locks;
 use arguments::{Options, Word, owner, required, token, ttl, unsigned};
@@ -21,13 +21,13 @@ pub(crate) fn run(
     let attempt = Attempt(unsigned(required(&mut args)?.bytes(), "attempt")?);
     let options = Options::parse(&mut args, &[Word::Shared, Word::Place])?;
     let waiter = options.place.map(waiter_of_place);
-    check_may_grant(module, (token, "token"), ttl)?;
+    check_vote_preconditions(module, (token, "token"), ttl)?;
     if ctx.is_out_of_memory() {
         return Err(Error::OutOfMemory);
     }
     let ballot = Ballot::new(owner, ttl, attempt, options.shared.is_some());
 
-    let mut part = NodeLock::open(ctx, module, key);
+    let mut part = NodeLock::open_after_hand_overs(ctx, module, key);
     let decision = part
         .decide_and_notify(ballot.as_acquire().requester(), |node, found, fence| {
             node.vote(found, &ballot, token, waiter.as_ref(), fence)

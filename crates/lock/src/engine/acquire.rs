@@ -33,13 +33,13 @@ impl<C: Client> Engine<C> {
         }
         self.run_pending_hand_overs(keys, lock, now);
         self.check_not_migrated(keys, &[lock])?;
-        asked.earlier_token = self.find_earlier_token(lock, &asked)?;
-        let state = keys.state(lock, asked.requester(), now.wall.as_millis())?;
+        asked.replayed_token = self.find_replayed_token(lock, &asked)?;
+        let state = keys.prune_and_read_state(lock, asked.requester(), now.wall.as_millis())?;
         observe_stored_token(&mut self.token_generator, &state, now);
         if request.reentry_token.is_some()
             && !state
                 .hold_of(owner)
-                .is_some_and(|own| own.matches_token(request.reentry_token))
+                .is_some_and(|own| own.matches_token_if_given(request.reentry_token))
         {
             self.stats.refusals += 1;
             return Ok(AcquireOutcome::Busy);
@@ -92,13 +92,13 @@ impl<C: Client> Engine<C> {
             AcquireDecision::Granted(token, write) => {
                 self.stats.immediate_grants += 1;
                 self.token_generator
-                    .raise_highest_of_lock(lock, token, now.wall);
+                    .raise_bucket_if_quorum_node(lock, token, now.wall);
                 keys.store_grant(lock, owner, asked.request_id, token, &write);
                 keys.emit_event(lock, LockEvent::Acquired);
                 // If `rank` is set, the request got back its earlier queue position, so other waiters may still be
                 // queued behind it. Schedule a recheck, so that their queue records the new holder.
                 if let Some(name) = rank.and_then(|_| self.waits.contended_name(lock)) {
-                    self.waits.schedule_recheck(name);
+                    self.waits.schedule_immediate_recheck(name);
                 }
                 token
             }
@@ -126,7 +126,7 @@ impl<C: Client> Engine<C> {
             AcquireDecision::TooManyHolds => return Err(Refusal::TooManyHolds),
             AcquireDecision::NoTokenLeft => return Err(Refusal::NoTokenLeft),
         };
-        self.dequeue_deferred(lock, &asked);
+        self.dequeue_deferred_duplicate(lock, &asked);
         self.remember_grant(lock, &asked, token, monotonic);
         if request.wants_watchdog {
             let lease = (asked.ttl, asked.mode.permits());
@@ -165,15 +165,15 @@ impl<C: Client> Engine<C> {
             _ => return Ok(()),
         };
         if asked.mode.is_shared() {
-            self.check_share_renewal_rate(lock, held, asked.ttl, asked.mode.permits(), caller)?;
+            self.check_share_watch_rate(lock, held, asked.ttl, asked.mode.permits(), caller)?;
         }
         held.map_or(Ok(()), |token| {
             self.watches
-                .check_watcher_limit(lock, token, caller.client_id())
+                .check_watchers_per_hold(lock, token, caller.client_id())
         })
     }
 
-    /// Remembers the token of a request that has an id, for [`find_earlier_token`](Self::find_earlier_token).
+    /// Remembers the token of a request that has an id, for [`find_replayed_token`](Self::find_replayed_token).
     fn remember_grant(
         &mut self,
         lock: Lock<'_>,
@@ -190,7 +190,7 @@ impl<C: Client> Engine<C> {
 
     /// Looks up the request's id among recent acquires. Returns the token if the original request was granted, or fails
     /// with `ENDED` if it has been released or withdrawn.
-    fn find_earlier_token(
+    fn find_replayed_token(
         &self,
         lock: Lock<'_>,
         asked: &Acquire<'_>,
@@ -213,7 +213,9 @@ impl<C: Client> Engine<C> {
         request: &Request<'_>,
         decision: AcquireDecision,
     ) -> Result<AcquireDecision, Refusal> {
-        let has_place = self.find_queued_ticket(lock, &request.acquire).is_some();
+        let has_place = self
+            .find_kept_place_ticket(lock, &request.acquire)
+            .is_some();
         match (decision, request.wait) {
             (
                 repeated @ (AcquireDecision::Repeated(..) | AcquireDecision::PermitsMismatch(_)),
@@ -251,7 +253,8 @@ impl<C: Client> Engine<C> {
         let mut found = Vec::with_capacity(locks.len());
         let mut are_free = true;
         for lock in locks {
-            let state = keys.state(*lock, asked.requester(), now.wall.as_millis())?;
+            let state =
+                keys.prune_and_read_state(*lock, asked.requester(), now.wall.as_millis())?;
             observe_stored_token(&mut self.token_generator, &state, now);
             are_free &= state == LockState::Free && self.waits.waiter_count(*lock) == 0;
             found.push((*lock, LockSnapshot::new(&state, asked.owner)));
@@ -278,11 +281,11 @@ impl<C: Client> Engine<C> {
             .token_generator
             .mint(now.wall)
             .ok_or(Refusal::NoTokenLeft)?;
-        let write = rules::grant_with_token(token, asked, now.wall);
+        let write = rules::grant_write_with_token(token, asked, now.wall);
         for lock in locks {
             self.stats.immediate_grants += 1;
             self.token_generator
-                .raise_highest_of_lock(*lock, token, now.wall);
+                .raise_bucket_if_quorum_node(*lock, token, now.wall);
             keys.store_grant(*lock, asked.owner, None, token, &write);
             keys.emit_event(*lock, LockEvent::Acquired);
             if request.wants_watchdog {

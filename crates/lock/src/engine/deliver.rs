@@ -84,7 +84,7 @@ impl<C: Client> Engine<C> {
     /// Notifies a `QUEUE` waiter of its grant over Pub/Sub, if it gave a channel. Also records what its client needs to
     /// collect the grant by retrying (see `record_unclaimed_grant`). Does nothing for a blocked client, which gets an
     /// ordinary reply.
-    pub(super) fn publish_grant(
+    pub(super) fn notify_kept_place_of_grant(
         &mut self,
         keys: &mut impl Keyspace,
         granted: &GrantedWaiter<C>,
@@ -106,7 +106,9 @@ impl<C: Client> Engine<C> {
             rank: granted.rank,
             keep_ms: kept.expires_at.0.saturating_sub(monotonic.0),
         };
-        let ttl = waiter.as_acquire_granted_at(monotonic, self.max_ttl).ttl;
+        let ttl = waiter
+            .as_acquire_with_grant_ttl(monotonic, self.max_ttl)
+            .ttl;
         if let Some(channel) = waiter.usable_grant_channel() {
             let span_ms = monotonic.0.saturating_sub(waiter.since.0) + ttl.millis();
             let message = announcements::format_grant_message(place.request_id, token, span_ms);
@@ -169,11 +171,12 @@ impl<C: Client> Engine<C> {
             self.steps_left -= 1;
             self.stats.undelivered_grants += 1;
             let (lock, owner) = (hold.lock.as_lock(), hold.owner.as_owner());
-            let Ok(state) = keys.state(lock, Requester::for_owner(owner), now.wall.as_millis())
+            let Ok(state) =
+                keys.prune_and_read_state(lock, Requester::for_owner(owner), now.wall.as_millis())
             else {
                 continue;
             };
-            self.charge_steps_for(state.own_permits());
+            self.charge_steps_for_permits(state.own_permits_or_one());
             let token = Some(hold.token);
             if let (Some((keep_ms, rank)), Some(id)) = (hold.keep_ms_and_rank, &hold.request_id) {
                 let keep = self.max_ttl.clamp(Ttl::clamped(keep_ms));

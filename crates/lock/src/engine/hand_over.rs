@@ -47,21 +47,22 @@ impl<C: Client> Engine<C> {
             let Some(head) = self.waits.head(name) else {
                 return;
             };
-            let offer = match keys.state(lock, head.requester(), now.wall.as_millis()) {
-                Ok(LockState::Free) => None,
-                Ok(state) => {
-                    super::observe_stored_token(&mut self.token_generator, &state, now);
-                    Some(self.waits.offer(
-                        name,
-                        &state,
-                        false,
-                        now,
-                        self.max_ttl,
-                        &mut self.token_generator,
-                    ))
-                }
-                Err(refusal) => Some(Err(refusal)),
-            };
+            let offer =
+                match keys.prune_and_read_state(lock, head.requester(), now.wall.as_millis()) {
+                    Ok(LockState::Free) => None,
+                    Ok(state) => {
+                        super::observe_stored_token(&mut self.token_generator, &state, now);
+                        Some(self.waits.offer(
+                            name,
+                            &state,
+                            false,
+                            now,
+                            self.max_ttl,
+                            &mut self.token_generator,
+                        ))
+                    }
+                    Err(refusal) => Some(Err(refusal)),
+                };
             // `offer` is `None` if the lock looks free. Before granting it, check that its key has not moved to another
             // cluster node.
             let offer = offer.unwrap_or_else(|| {
@@ -118,7 +119,7 @@ impl<C: Client> Engine<C> {
     }
 
     /// Whether the lock has a first waiter that may be offered the lock now. Removes waiters from the front of the
-    /// queue if they have expired or fail `check_waiter` or `check_memory_for_permits`.
+    /// queue if they have expired or fail `check_waiter_still_allowed` or `check_memory_for_permits`.
     ///
     /// Hand-overs are postponed, and the result is false, in these cases:
     ///
@@ -136,11 +137,14 @@ impl<C: Client> Engine<C> {
         }
         while let Some(head) = self.waits.head(name) {
             if self.steps_left == 0 {
-                self.waits.schedule_recheck(name.clone());
+                self.waits.schedule_immediate_recheck(name.clone());
                 return false;
             }
             self.steps_left -= 1;
-            if head.wait_state.is_abandoned(now.monotonic.as_millis()) {
+            if head
+                .wait_state
+                .is_expired_kept_place(now.monotonic.as_millis())
+            {
                 self.stats.timeouts += 1;
                 self.monitor.record_wait_end(head, None, now);
                 self.waits.take_head(name);
@@ -150,7 +154,7 @@ impl<C: Client> Engine<C> {
                 return false;
             }
             let lock = name.as_lock();
-            let checked = self.check_waiter(keys, lock, head);
+            let checked = self.check_waiter_still_allowed(keys, lock, head);
             let Err(refusal) = checked.and_then(|()| check_memory_for_permits(keys, lock, head))
             else {
                 return true;
@@ -165,7 +169,7 @@ impl<C: Client> Engine<C> {
 
     /// Checks a waiter against `lock.max-ttl`, the ACL and the `WATCHDOG` limits, all of which may have changed while
     /// it waited.
-    pub(super) fn check_waiter(
+    pub(super) fn check_waiter_still_allowed(
         &self,
         keys: &mut impl Keyspace,
         lock: Lock<'_>,
@@ -183,7 +187,7 @@ impl<C: Client> Engine<C> {
         }
         if waiter.wants_watchdog {
             let (client, permits) = (waiter.client_id, waiter.mode.permits());
-            self.watches.check_limits(
+            self.watches.check_limits_for_new_watches(
                 client,
                 &waiter.user,
                 waiter.ttl,
@@ -272,11 +276,11 @@ impl<C: Client> Engine<C> {
             if head.was_user_in_acl && !keys.acl_allows(head.user.name(), lock) {
                 return Err((name, Refusal::NotPermitted));
             }
-            match keys.state(lock, head.requester(), wall) {
+            match keys.prune_and_read_state(lock, head.requester(), wall) {
                 Ok(LockState::Free) => {}
                 Ok(state) => {
                     self.waits.cache_state(&name, &state);
-                    self.waits.record_held_lock(ticket, looked_at);
+                    self.waits.record_blocking_lock(ticket, looked_at);
                     return Ok(false);
                 }
                 Err(refusal) => return Err((name, refusal)),
@@ -298,26 +302,27 @@ impl<C: Client> Engine<C> {
         let monotonic = now.monotonic.as_millis();
         if let Some(first) = hand_over.waiters.first() {
             let asked = first.waiter.as_acquire();
-            self.charge_steps_for(asked.mode.permits());
+            self.charge_steps_for_permits(asked.mode.permits());
             for passed in &hand_over.locks {
                 let lock = passed.name.as_lock();
                 self.stats.handovers += 1;
                 if let Some(holder) = &passed.expired_holder {
-                    self.monitor.record_expiry(lock, holder, now);
+                    self.monitor
+                        .record_hand_over_after_expiry(lock, holder, now);
                     self.stats.handovers_after_expiry += 1;
                     keys.emit_event(lock, LockEvent::Expired);
                 }
                 self.token_generator
-                    .raise_highest_of_lock(lock, token, now.wall);
+                    .raise_bucket_if_quorum_node(lock, token, now.wall);
                 keys.store_grant(lock, asked.owner, asked.request_id, token, &passed.write);
                 keys.emit_event(lock, LockEvent::HandedOver);
             }
         }
-        // `publish_grant` may allow the client's retry to shorten the lease, so use it only for a single request on a
-        // single lock. If several of the owner's requests were granted together, a retry of one must not shorten the
-        // lease that the others rely on.
+        // `notify_kept_place_of_grant` may allow the client's retry to shorten the lease, so use it only for a single
+        // request on a single lock. If several of the owner's requests were granted together, a retry of one must not
+        // shorten the lease that the others rely on.
         if let ([only], [passed]) = (&*hand_over.waiters, &*hand_over.locks) {
-            self.publish_grant(keys, only, passed, token, now);
+            self.notify_kept_place_of_grant(keys, only, passed, token, now);
         } else {
             for granted in &hand_over.waiters {
                 prompt_retry(keys, &granted.waiter);
@@ -378,6 +383,6 @@ impl<C: Client> Engine<C> {
             };
             refuse_waiter(keys, waiter, refusal);
         }
-        self.waits.schedule_recheck(name.clone());
+        self.waits.schedule_immediate_recheck(name.clone());
     }
 }

@@ -71,7 +71,7 @@ pub struct Engine<C: Client> {
     /// The slow log, and histograms of wait and hold times.
     pub monitor: Monitor,
     /// Usage per ACL user, for the per-user limits.
-    users: Users,
+    usage_per_user: Users,
     /// The results of recent requests, so that a retry does not take effect twice.
     pub replays: ReplayCache,
     /// Grant messages for `QUEUE` waiters, buffered until the AOF is written. Otherwise a crash could lose a grant
@@ -109,7 +109,7 @@ impl<C: Client> Default for Engine<C> {
             quiet: QuietTime::default(),
             stats: Stats::default(),
             monitor: Monitor::default(),
-            users: Users::default(),
+            usage_per_user: Users::default(),
             replays: ReplayCache::default(),
             grant_messages: GrantMessageBuffer::default(),
             unclaimed_grants: UnclaimedGrants::default(),
@@ -144,7 +144,7 @@ impl<C: Client> Engine<C> {
         }
         // Skip the queue lookup if the lock is held exclusively, since it cannot be handed over then.
         if !self.waits.is_empty()
-            && !keys.is_exclusive(lock)
+            && !keys.is_string_key(lock)
             && let Some(name) = self.waits.contended_name(lock)
         {
             self.offer_to_waiters(keys, &name, now);
@@ -152,7 +152,7 @@ impl<C: Client> Engine<C> {
     }
 
     /// Charges the work budget `self.steps_left` for writing a share's permits.
-    fn charge_steps_for(&mut self, permits: Permits) {
+    fn charge_steps_for_permits(&mut self, permits: Permits) {
         self.steps_left = self.steps_left.saturating_sub(permits.extra_work_steps());
     }
 
@@ -182,13 +182,13 @@ impl<C: Client> Engine<C> {
         locks: &[Lock<'_>],
         caller: &impl Caller<Client = C>,
     ) -> Result<(), Refusal> {
-        let user = caller.with_user_name(|name| self.users.get_or_insert(name));
+        let user = caller.with_user_name(|name| self.usage_per_user.get_or_insert(name));
         self.watches
             .check_limits_for_locks(caller.client_id(), &user, ttl, locks)
     }
 
     /// Checks the caller's limit on renewals again, once it is known that the watch is for a share, and for which one.
-    fn check_share_renewal_rate(
+    fn check_share_watch_rate(
         &mut self,
         lock: Lock<'_>,
         token: Option<Token>,
@@ -196,7 +196,7 @@ impl<C: Client> Engine<C> {
         permits: Permits,
         caller: &impl Caller<Client = C>,
     ) -> Result<(), Refusal> {
-        let user = caller.with_user_name(|name| self.users.get_or_insert(name));
+        let user = caller.with_user_name(|name| self.usage_per_user.get_or_insert(name));
         self.watches
             .check_rate_for_share(caller.client_id(), &user, ttl, permits, lock, token)
     }
@@ -211,7 +211,7 @@ impl<C: Client> Engine<C> {
         now: Now,
         caller: &impl Caller<Client = C>,
     ) {
-        let user = caller.with_user_name(|name| self.users.get_or_insert(name));
+        let user = caller.with_user_name(|name| self.usage_per_user.get_or_insert(name));
         let watch = Watch::new(owner.into(), token, ttl, permits, user);
         let monotonic = now.monotonic.as_millis();
         self.watches
@@ -227,7 +227,7 @@ fn check_key_types(
     now: Now,
 ) -> Result<(), Refusal> {
     for lock in locks {
-        keys.state(*lock, Requester::for_owner(owner), now.wall.as_millis())?;
+        keys.prune_and_read_state(*lock, Requester::for_owner(owner), now.wall.as_millis())?;
     }
     Ok(())
 }

@@ -20,14 +20,15 @@ impl<C: Client> Engine<C> {
         caller: &impl Caller,
         now: MonotonicMillis,
     ) {
-        if let Some(ticket) = self.find_queued_ticket(lock, asked)
+        if let Some(ticket) = self.find_kept_place_ticket(lock, asked)
             && let Some(waiter) = self.waits.waiter(ticket)
             && self.waits.is_orphan(waiter)
             && let Some(channel) = waiter.wait_state.opted_in_grant_channel().cloned()
         {
             self.waits.orphans.record_reconnect(channel, now);
             self.waits.move_to_client(ticket, caller.client_id());
-            self.waits.schedule_recheck(self.waits.owned_name(lock));
+            self.waits
+                .schedule_immediate_recheck(self.waits.owned_name(lock));
         }
     }
 
@@ -59,7 +60,7 @@ impl<C: Client> Engine<C> {
             return;
         }
         self.stats.timeouts += 1;
-        if let Some(waiter) = self.waits.leave(ticket) {
+        if let Some(waiter) = self.waits.remove_and_schedule_rechecks(ticket) {
             self.monitor.record_wait_end(&waiter, None, now);
         }
     }

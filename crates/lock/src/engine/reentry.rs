@@ -73,11 +73,11 @@ impl<C: Client> Engine<C> {
 
     /// Removes a holder's `QUEUE` request that was deferred while grants were paused (the quiet time). Call it when a
     /// retry of the request has been granted, so that the queued request is not granted as well.
-    pub(super) fn dequeue_deferred(&mut self, lock: Lock<'_>, asked: &Acquire<'_>) {
+    pub(super) fn dequeue_deferred_duplicate(&mut self, lock: Lock<'_>, asked: &Acquire<'_>) {
         if !self.waits.deferred.is_empty()
-            && let Some(ticket) = self.find_queued_ticket(lock, asked)
+            && let Some(ticket) = self.find_kept_place_ticket(lock, asked)
             && self.waits.deferred.contains(&ticket)
-            && let Some(waiter) = self.waits.leave(ticket)
+            && let Some(waiter) = self.waits.remove_and_schedule_rechecks(ticket)
             && let Some(client) = waiter.wait_state.into_client()
         {
             client.reply(WaitResult::Queued);
@@ -96,7 +96,7 @@ impl<C: Client> Engine<C> {
         if self.waits.deferred.is_empty() {
             return;
         }
-        for ticket in self.waits.tickets_of(lock, owner) {
+        for ticket in self.waits.owner_tickets_for_lock(lock, owner) {
             if self.waits.deferred.contains(&ticket)
                 && let Some(id) = self
                     .waits
@@ -104,7 +104,7 @@ impl<C: Client> Engine<C> {
                     .and_then(|it| it.request_id.as_ref())
                 && self.replays.find_acquire(lock, owner, id.as_request_id())
                     == Some(RecordedResult::Acquire(token))
-                && let Some(waiter) = self.waits.leave(ticket)
+                && let Some(waiter) = self.waits.remove_and_schedule_rechecks(ticket)
             {
                 refuse_waiter(keys, waiter, Refusal::Ended);
             }
@@ -148,9 +148,10 @@ impl<C: Client> Engine<C> {
             && let Some(RecordedResult::Acquire(token)) =
                 self.replays.find_acquire(lock, asked.owner, id)
         {
-            asked.earlier_token = Some(token);
+            asked.replayed_token = Some(token);
         }
-        let Ok(state) = keys.state(lock, asked.requester(), now.wall.as_millis()) else {
+        let Ok(state) = keys.prune_and_read_state(lock, asked.requester(), now.wall.as_millis())
+        else {
             return;
         };
         let current = state.hold_of(asked.owner).and_then(|own| own.deadline);
@@ -162,7 +163,7 @@ impl<C: Client> Engine<C> {
                 AcquireDecision::TooManyHolds => Err(Refusal::TooManyHolds),
                 _ => return,
             };
-        let Some(waiter) = self.waits.leave(ticket) else {
+        let Some(waiter) = self.waits.remove_and_schedule_rechecks(ticket) else {
             return;
         };
         // If no client is blocked on the request, leave the grant to the client's next retry. If we added a hold now
@@ -170,15 +171,18 @@ impl<C: Client> Engine<C> {
         if waiter.wait_state.kept_place_between_retries().is_some() {
             return prompt_retry(keys, &waiter);
         }
-        let (token, receipt) = match self.check_waiter(keys, lock, &waiter).and(decision) {
+        let (token, receipt) = match self
+            .check_waiter_still_allowed(keys, lock, &waiter)
+            .and(decision)
+        {
             Ok((token, Some(put))) => {
                 self.reenter(keys, lock, token, &put, now);
                 (token, DeliveryReceipt::default())
             }
             Ok((token, None)) => {
-                self.charge_steps_for(waiter.mode.permits());
+                self.charge_steps_for_permits(waiter.mode.permits());
                 self.restart_lease_for_retry(keys, lock, &waiter.as_acquire(), token, current, now);
-                (token, DeliveryReceipt::already_delivered())
+                (token, DeliveryReceipt::new_delivered())
             }
             Err(refusal) => return refuse_waiter(keys, waiter, refusal),
         };

@@ -8,7 +8,7 @@ use crate::queue::Client;
 use crate::record::{Owner, RequestId};
 use crate::refusal::Refusal;
 use crate::replays::{RecordedResult, RequestKey};
-use crate::rules::{self, HoldUpdate, ReleaseDecision, Requester, StateAfterRelease};
+use crate::rules::{self, ReleaseDecision, ReleaseOrRenewResult, Requester, StateAfterRelease};
 use crate::time::Now;
 
 impl<C: Client> Engine<C> {
@@ -21,7 +21,7 @@ impl<C: Client> Engine<C> {
         token: Option<Token>,
         request: Option<RequestId<'_>>,
         now: Now,
-    ) -> Result<HoldUpdate, Refusal> {
+    ) -> Result<ReleaseOrRenewResult, Refusal> {
         self.steps_left = SLICE;
         self.release_in_slice(keys, lock, owner, token, request, now)
     }
@@ -33,7 +33,7 @@ impl<C: Client> Engine<C> {
         locks: &[Lock<'_>],
         owner: Owner<'_>,
         now: Now,
-    ) -> Result<Vec<HoldUpdate>, Refusal> {
+    ) -> Result<Vec<ReleaseOrRenewResult>, Refusal> {
         check_key_types(keys, locks, owner, now)?;
         self.steps_left = SLICE;
         let release = |lock: &Lock<'_>| self.release_in_slice(keys, *lock, owner, None, None, now);
@@ -48,7 +48,7 @@ impl<C: Client> Engine<C> {
         token: Option<Token>,
         request: Option<RequestId<'_>>,
         now: Now,
-    ) -> Result<HoldUpdate, Refusal> {
+    ) -> Result<ReleaseOrRenewResult, Refusal> {
         let monotonic = now.monotonic.as_millis();
         if let Some(id) = request
             && let Some(RecordedResult::Release(done)) =
@@ -58,7 +58,8 @@ impl<C: Client> Engine<C> {
             return Ok(done);
         }
         self.run_pending_hand_overs_in_slice(keys, lock, now);
-        let state = keys.state(lock, Requester::for_owner(owner), now.wall.as_millis())?;
+        let state =
+            keys.prune_and_read_state(lock, Requester::for_owner(owner), now.wall.as_millis())?;
         observe_stored_token(&mut self.token_generator, &state, now);
         let decision = rules::release(&state, owner, token);
         let done = match decision {
@@ -75,7 +76,7 @@ impl<C: Client> Engine<C> {
                     if request.is_some() && token.is_some() {
                         let (release, recorded) = (
                             RequestKey::ReleaseWithId(ended),
-                            RecordedResult::Release(HoldUpdate::Applied),
+                            RecordedResult::Release(ReleaseOrRenewResult::Applied),
                         );
                         self.replays
                             .remember(lock, owner, release, recorded, monotonic);
@@ -86,7 +87,7 @@ impl<C: Client> Engine<C> {
                 }
                 keys.emit_event(lock, LockEvent::Released);
                 self.apply_release(keys, lock, owner, ended, remainder, now);
-                HoldUpdate::Applied
+                ReleaseOrRenewResult::Applied
             }
             missed => {
                 // No hold matches the owner and token. The client may be resending a release whose reply was lost, and
@@ -96,14 +97,14 @@ impl<C: Client> Engine<C> {
                     .is_some_and(|token| self.replays.was_released_without_id(lock, owner, token));
                 if is_done {
                     self.stats.retries += 1;
-                    return Ok(HoldUpdate::Applied);
+                    return Ok(ReleaseOrRenewResult::Applied);
                 }
                 self.stats.stale_releases += 1;
-                self.count_lost_lease(lock, owner, token);
+                self.count_if_lease_lost(lock, owner, token);
                 if missed == ReleaseDecision::NoLock {
-                    HoldUpdate::NoLock
+                    ReleaseOrRenewResult::NoLock
                 } else {
-                    HoldUpdate::NotYours
+                    ReleaseOrRenewResult::NotYours
                 }
             }
         };
@@ -115,10 +116,10 @@ impl<C: Client> Engine<C> {
         Ok(done)
     }
 
-    /// Counts a failed release or renewal in `lost_leases` if it named a token, unless the holder is known to have
-    /// released that hold itself. An earlier release with both `TOKEN` and `REQID` does not prove that, because an
+    /// Counts a failed release or renewal in `suspected_lost_leases` if it named a token, unless the holder is known to
+    /// have released that hold itself. An earlier release with both `TOKEN` and `REQID` does not prove that, because an
     /// operator's forced release also has both options.
-    pub(super) fn count_lost_lease(
+    pub(super) fn count_if_lease_lost(
         &mut self,
         lock: Lock<'_>,
         owner: Owner<'_>,
@@ -126,7 +127,7 @@ impl<C: Client> Engine<C> {
     ) {
         let is_lost =
             token.is_some_and(|token| !self.replays.was_released_without_id(lock, owner, token));
-        self.stats.lost_leases += u64::from(is_lost);
+        self.stats.suspected_lost_leases += u64::from(is_lost);
     }
 
     /// Applies a release: stores what is left of the lock (`remainder`), and offers the lock to its waiters if this was

@@ -8,7 +8,7 @@ use crate::name::Lock;
 use crate::permits::Permits;
 use crate::queue::Client;
 use crate::refusal::Refusal;
-use crate::rules::{self, HoldUpdate, RenewDecision, Requester};
+use crate::rules::{self, ReleaseOrRenewResult, RenewDecision, Requester};
 use crate::time::Now;
 
 impl<C: Client> Engine<C> {
@@ -20,7 +20,7 @@ impl<C: Client> Engine<C> {
         lease: &RenewRequest<'_>,
         now: Now,
         caller: &impl Caller<Client = C>,
-    ) -> Result<HoldUpdate, Refusal> {
+    ) -> Result<ReleaseOrRenewResult, Refusal> {
         self.steps_left = SLICE;
         self.renew_in_slice(keys, lock, lease, now, caller)
     }
@@ -33,7 +33,7 @@ impl<C: Client> Engine<C> {
         lease: &RenewRequest<'_>,
         now: Now,
         caller: &impl Caller<Client = C>,
-    ) -> Result<Vec<HoldUpdate>, Refusal> {
+    ) -> Result<Vec<ReleaseOrRenewResult>, Refusal> {
         check_key_types(keys, locks, lease.owner, now)?;
         self.steps_left = SLICE;
         let renew = |lock: &Lock<'_>| self.renew_in_slice(keys, *lock, lease, now, caller);
@@ -47,14 +47,14 @@ impl<C: Client> Engine<C> {
         lease: &RenewRequest<'_>,
         now: Now,
         caller: &impl Caller<Client = C>,
-    ) -> Result<HoldUpdate, Refusal> {
+    ) -> Result<ReleaseOrRenewResult, Refusal> {
         self.check_ttl(lease.ttl)?;
         self.check_replicas_confirmed(now)?;
         if lease.wants_watchdog {
             self.check_watch_limits(lease.ttl, &[lock], caller)?;
         }
         self.run_pending_hand_overs_in_slice(keys, lock, now);
-        let state = keys.state(
+        let state = keys.prune_and_read_state(
             lock,
             Requester::for_owner(lease.owner),
             now.wall.as_millis(),
@@ -70,17 +70,11 @@ impl<C: Client> Engine<C> {
                 let mut permits = Permits::ONE;
                 if let Some(token) = token.filter(|_| lease.wants_watchdog) {
                     if state.is_shared() {
-                        permits = state.own_permits();
-                        self.check_share_renewal_rate(
-                            lock,
-                            Some(token),
-                            lease.ttl,
-                            permits,
-                            caller,
-                        )?;
+                        permits = state.own_permits_or_one();
+                        self.check_share_watch_rate(lock, Some(token), lease.ttl, permits, caller)?;
                     }
                     self.watches
-                        .check_watcher_limit(lock, token, caller.client_id())?;
+                        .check_watchers_per_hold(lock, token, caller.client_id())?;
                 }
                 self.stats.renewals += 1;
                 if let Some(token) = token {
@@ -92,17 +86,17 @@ impl<C: Client> Engine<C> {
                 if let Some(token) = token.filter(|_| lease.wants_watchdog) {
                     self.start_watch(lock, lease.owner, token, (lease.ttl, permits), now, caller);
                 }
-                Ok(HoldUpdate::Applied)
+                Ok(ReleaseOrRenewResult::Applied)
             }
             RenewDecision::NotYours => {
                 self.stats.stale_renewals += 1;
-                self.count_lost_lease(lock, lease.owner, lease.token);
-                Ok(HoldUpdate::NotYours)
+                self.count_if_lease_lost(lock, lease.owner, lease.token);
+                Ok(ReleaseOrRenewResult::NotYours)
             }
             RenewDecision::NoLock => {
                 self.stats.stale_renewals += 1;
-                self.count_lost_lease(lock, lease.owner, lease.token);
-                Ok(HoldUpdate::NoLock)
+                self.count_if_lease_lost(lock, lease.owner, lease.token);
+                Ok(ReleaseOrRenewResult::NoLock)
             }
         }
     }
@@ -125,7 +119,8 @@ impl<C: Client> Engine<C> {
         }
         if let Some(name) = self.waits.contended_name(lock) {
             let next_expiry = keys.next_expiry(lock, now.wall.as_millis());
-            self.waits.cache_deadline(&name, next_expiry);
+            self.waits
+                .cache_deadline_and_schedule_recheck(&name, next_expiry);
         }
     }
 }

@@ -17,8 +17,8 @@ impl<C: Client> Engine<C> {
         let renewal = self.watches.next_due().map(MonotonicMillis::as_micros);
         let grants = self.quiet.until().filter(|_| !self.waits.is_empty());
         let wakeup = waits
-            .with_deadline(renewal)
-            .with_deadline(grants.map(MonotonicMillis::as_micros));
+            .with_monotonic_deadline(renewal)
+            .with_monotonic_deadline(grants.map(MonotonicMillis::as_micros));
         let may_resume =
             !self.waits.deferred.is_empty() && grants.is_none() && !self.quiet.is_open_ended();
         Wakeup {
@@ -98,7 +98,7 @@ impl<C: Client> Engine<C> {
             .publish_persisted(keys, SLICE, now.monotonic);
         self.drop_demoted_waiters(keys);
         self.prompt_or_drop_orphans(keys, now);
-        let accepts_writes = self.offer_due_locks(keys, now);
+        let accepts_writes = self.run_due_hand_over_work(keys, now);
         self.renew_watched(keys, now);
         accepts_writes
     }
@@ -106,7 +106,7 @@ impl<C: Client> Engine<C> {
     /// Undoes undelivered grants, resumes the re-entries and retries that were queued during a quiet time, and offers
     /// one batch of due locks to their waiters. Returns false if any of this must wait because the server refuses
     /// writes.
-    fn offer_due_locks(&mut self, keys: &mut impl Keyspace, now: Now) -> bool {
+    fn run_due_hand_over_work(&mut self, keys: &mut impl Keyspace, now: Now) -> bool {
         self.steps_left = SLICE;
         if let Some(hold) = self.undelivered_holds.last() {
             if !keys.accepts_writes(hold.lock.as_lock()) {
@@ -127,8 +127,8 @@ impl<C: Client> Engine<C> {
             .into_iter();
         while let Some(name) = due.next() {
             if !keys.accepts_writes(name.as_lock()) {
-                self.waits.schedule_recheck(name);
-                due.for_each(|name| self.waits.schedule_recheck(name));
+                self.waits.schedule_immediate_recheck(name);
+                due.for_each(|name| self.waits.schedule_immediate_recheck(name));
                 return false;
             }
             self.offer_to_waiters(keys, &name, now);

@@ -109,18 +109,18 @@ impl<C: Client> Engine<C> {
             && let ([name], Some(id)) = (&*locks, asked.request_id)
             && let Some(ticket) = self.waits.find_kept_place(name, &owner, id)
         {
-            if !self.waits.is_abandoned(ticket, monotonic) {
+            if !self.waits.is_expired_kept_place(ticket, monotonic) {
                 return self.refresh_waiter(ticket, request, monotonic, caller);
             }
             self.stats.timeouts += 1;
-            if let Some(waiter) = self.waits.leave(ticket) {
+            if let Some(waiter) = self.waits.remove_and_schedule_rechecks(ticket) {
                 self.monitor.record_wait_end(&waiter, None, now);
             }
         }
         let Some(obstacle) = pick_slow_log_obstacle(&locks, found) else {
             return Ok(AcquireOutcome::Busy);
         };
-        let user = caller.with_user_name(|name| self.users.get_or_insert(name));
+        let user = caller.with_user_name(|name| self.usage_per_user.get_or_insert(name));
         let client_id = caller.client_id();
         // Check for deadlocks and full queues. A request that returns to its earlier queue position skips both checks,
         // since it was already admitted once.
@@ -141,10 +141,11 @@ impl<C: Client> Engine<C> {
             let room = self
                 .waits
                 .check_limits(&locks, of_owner, &user, keeper, &self.wait_limits);
-            self.stats.queue_full += u64::from(room.is_err());
+            self.stats.queue_full_refusals += u64::from(room.is_err());
             room?;
         }
-        let Some((wait_state, outcome)) = self.begin_wait(request, &user, monotonic, caller)?
+        let Some((wait_state, outcome)) =
+            self.block_and_build_wait_state(request, &user, monotonic, caller)?
         else {
             return Ok(AcquireOutcome::Busy);
         };
@@ -172,7 +173,8 @@ impl<C: Client> Engine<C> {
         }
         for (name, (_, found)) in locks.iter().zip(found) {
             self.waits.cache_holder(name, found.holder.clone());
-            self.waits.cache_deadline(name, found.next_expiry);
+            self.waits
+                .cache_deadline_and_schedule_recheck(name, found.next_expiry);
         }
         self.stats.waiters_peak = self.stats.waiters_peak.max(self.waits.len());
         Ok(outcome)
@@ -212,7 +214,11 @@ impl<C: Client> Engine<C> {
     }
 
     /// Finds the `QUEUE` waiter with this request's owner and id.
-    pub(super) fn find_queued_ticket(&self, lock: Lock<'_>, asked: &Acquire<'_>) -> Option<Ticket> {
+    pub(super) fn find_kept_place_ticket(
+        &self,
+        lock: Lock<'_>,
+        asked: &Acquire<'_>,
+    ) -> Option<Ticket> {
         let name = self.waits.contended_name(lock)?;
         self.waits
             .find_kept_place(&name, &asked.owner.into(), asked.request_id?)
@@ -222,7 +228,7 @@ impl<C: Client> Engine<C> {
     /// to wait. Fails if a `BLOCK` request's client cannot block.
     ///
     /// A `QUEUE` request is queued without blocking if its client cannot block, or if too many clients are blocked.
-    fn begin_wait(
+    fn block_and_build_wait_state(
         &self,
         request: &Request<'_>,
         user: &User,
@@ -282,8 +288,10 @@ impl<C: Client> Engine<C> {
         {
             return Err(Refusal::PermitsMismatch(first));
         }
-        let user = caller.with_user_name(|name| self.users.get_or_insert(name));
-        let Some((wait_state, outcome)) = self.begin_wait(request, &user, now, caller)? else {
+        let user = caller.with_user_name(|name| self.usage_per_user.get_or_insert(name));
+        let Some((wait_state, outcome)) =
+            self.block_and_build_wait_state(request, &user, now, caller)?
+        else {
             return Ok(AcquireOutcome::Busy);
         };
         let ttl = request.acquire.ttl;
@@ -312,8 +320,8 @@ impl<C: Client> Engine<C> {
             RecordedResult::End,
             now.monotonic.as_millis(),
         );
-        if let Some(ticket) = self.find_queued_ticket(*lock, asked)
-            && let Some(waiter) = self.waits.leave(ticket)
+        if let Some(ticket) = self.find_kept_place_ticket(*lock, asked)
+            && let Some(waiter) = self.waits.remove_and_schedule_rechecks(ticket)
         {
             self.monitor.record_wait_end(&waiter, None, now);
             if let Some(client) = waiter.wait_state.into_client() {
@@ -330,7 +338,8 @@ impl<C: Client> Engine<C> {
         {
             self.monitor.record_wait_end(waiter, None, now);
         }
-        self.waits.detach_client(handle, now.monotonic.as_millis())
+        self.waits
+            .detach_blocked_client(handle, now.monotonic.as_millis())
     }
 
     /// Called when the server has sent or discarded the reply to a grant. Returns whether any undelivered grant is

@@ -33,7 +33,8 @@ impl<C: Client> Engine<C> {
         while self.steps_left > 0 {
             self.steps_left -= 1;
             let monotonic = now.monotonic.as_millis();
-            let Some((name, watch, due)) = self.watches.take_due(monotonic, self.max_ttl) else {
+            let Some((name, watch, due)) = self.watches.advance_next_due(monotonic, self.max_ttl)
+            else {
                 break;
             };
             match due {
@@ -65,14 +66,15 @@ impl<C: Client> Engine<C> {
         let accepts_writes =
             keys.accepts_writes(lock) && !self.quiet.is_primary_role_unconfirmed(now);
         // A key that was overwritten with another type also counts as a lost lock.
-        let (renewal, deadline) = match keys.state(lock, Requester::for_owner(owner), wall) {
-            Ok(state) => {
-                self.charge_steps_for(state.own_permits());
-                let deadline = state.hold_of(owner).and_then(|own| own.deadline);
-                (watch.renewed_deadline(&state, wall), deadline)
-            }
-            Err(_) => (Err(HoldLost), None),
-        };
+        let (renewal, deadline) =
+            match keys.prune_and_read_state(lock, Requester::for_owner(owner), wall) {
+                Ok(state) => {
+                    self.charge_steps_for_permits(state.own_permits_or_one());
+                    let deadline = state.hold_of(owner).and_then(|own| own.deadline);
+                    (watch.renewed_deadline(&state, wall), deadline)
+                }
+                Err(_) => (Err(HoldLost), None),
+            };
         match renewal {
             Ok(None) => {}
             Ok(Some(_)) if !accepts_writes => {
@@ -194,7 +196,7 @@ mod tests {
             Token::MIN,
             &GrantWrite::Share(deadline, Permits::ONE),
         );
-        let user = engine.users.get_or_insert(b"u");
+        let user = engine.usage_per_user.get_or_insert(b"u");
         let watch = Watch::new(owner.into(), Token::MIN, ttl, Permits::ONE, user);
         engine.watches.limits.max_hold_ms = u64::MAX;
         (engine.watches).start(LOCK.into(), ClientId(1), watch, MonotonicMillis(0));

@@ -10,7 +10,7 @@
 
 use super::proof::ReplicationPosition;
 use super::rule::SafetyRule;
-use super::{FailoverTiming, elapsed_ms};
+use super::{EarliestGrantSettings, elapsed_ms};
 use crate::quiet::{Doubt, STALL_US, with_drift_margin};
 use crate::time::{MonotonicMillis, Now};
 use std::mem;
@@ -27,7 +27,7 @@ pub struct ReplicationState {
     /// The offset that each online replica has acknowledged. Replicas that are still in a full sync are left out.
     pub acknowledged_offsets: Vec<u64>,
     /// The setting `min-replicas-to-write`.
-    pub needed_replicas: usize,
+    pub min_replicas_to_write: usize,
     /// Whether the server itself considers `min-replicas-to-write` met.
     pub is_min_replicas_met: bool,
     /// Whether the server is a cluster node. If so, returning replicas are trusted, because configuration epochs keep
@@ -38,7 +38,7 @@ pub struct ReplicationState {
 impl ReplicationState {
     /// Whether enough replicas are online to meet `min-replicas-to-write`, counting even those that do not respond.
     pub fn has_enough_online_replicas(&self) -> bool {
-        self.acknowledged_offsets.len() >= self.needed_replicas
+        self.acknowledged_offsets.len() >= self.min_replicas_to_write
     }
 
     /// The highest offset that at least `count` replicas have acknowledged.
@@ -120,7 +120,7 @@ impl IsolationTracker {
     pub fn update_doubt(
         &mut self,
         seen: &ReplicationState,
-        timing: impl FnOnce() -> FailoverTiming,
+        timing: impl FnOnce() -> EarliestGrantSettings,
         now: Now,
     ) -> Option<Doubt> {
         self.record_replica_count(seen.acknowledged_offsets.len());
@@ -148,7 +148,7 @@ impl IsolationTracker {
             let acknowledged = ReplicationPosition {
                 id: seen.position.id,
                 offset: seen
-                    .offset_acknowledged_by(seen.needed_replicas)
+                    .offset_acknowledged_by(seen.min_replicas_to_write)
                     .unwrap_or(0),
             };
             ContactState::Connected(ReplicaContact {
@@ -168,7 +168,7 @@ impl IsolationTracker {
     /// With only two servers, this primary cannot be replaced unnoticed: the promoted replica would have no replica of
     /// its own, so `min-replicas-to-write` would keep it from writing.
     fn is_one_of_two_servers(&self, seen: &ReplicationState) -> bool {
-        seen.needed_replicas == 1
+        seen.min_replicas_to_write == 1
             && !(self.has_had_two_replicas && SafetyRule::ThirdServer.is_enforced())
             && !(self.may_have_unseen_servers && SafetyRule::UnseenServer.is_enforced())
     }
@@ -186,7 +186,7 @@ impl IsolationTracker {
     }
 
     /// Resets the state after a start or promotion, when the other servers are still unknown.
-    pub fn begin_as_primary(&mut self) {
+    pub fn reset_assuming_unseen_servers(&mut self) {
         self.reset();
         self.may_have_unseen_servers = true;
     }
@@ -222,7 +222,7 @@ impl ContactLoss {
         last_contact: Option<ReplicaContact>,
         has_stalled: bool,
         seen: &ReplicationState,
-        timing: FailoverTiming,
+        timing: EarliestGrantSettings,
         now: Now,
     ) -> Self {
         Self {
@@ -282,11 +282,11 @@ impl ContactLoss {
         // request counts as an acknowledgement. That lets grants resume sooner. After a stall it does not count,
         // because the replica may have sent it before it left.
         let is_back = mem::take(&mut self.has_new_trusted_sync)
-            && seen.needed_replicas == 1
+            && seen.min_replicas_to_write == 1
             && self.untrusted_sync_requests == 0
             && !(self.has_stalled && SafetyRule::FreshRequest.is_enforced());
         let are_enough = self.have_recent_acknowledgements(
-            seen.needed_replicas
+            seen.min_replicas_to_write
                 .saturating_add(self.untrusted_sync_requests),
             seen,
         );
@@ -294,7 +294,8 @@ impl ContactLoss {
             return None;
         }
         let now = now.monotonic.as_millis().0;
-        if seen.is_min_replicas_met && self.have_recent_acknowledgements(seen.needed_replicas, seen)
+        if seen.is_min_replicas_met
+            && self.have_recent_acknowledgements(seen.min_replicas_to_write, seen)
         {
             let end = MonotonicMillis(now.saturating_add(self.quiet_ms));
             self.rival_leases_end_at.get_or_insert(end);

@@ -59,7 +59,7 @@ struct Promotion {
     max_majority_gap_ms: u64,
     /// The time from the promotion until `FailoverState::record_enough_replicas` first recorded enough replicas. `None`
     /// until then.
-    ms_until_enough_replicas: Option<u64>,
+    enough_replicas_after_ms: Option<u64>,
 }
 
 /// A primary at the moment of its demotion.
@@ -87,14 +87,14 @@ pub struct NewPrimary {
 /// The settings that determine how soon another server could grant locks if it were promoted. They are assumed to be
 /// the same on all servers.
 #[derive(Clone, Copy, Debug)]
-pub struct FailoverTiming {
+pub struct EarliestGrantSettings {
     pub quiet_ms: u64,
     /// How long a replica that has stopped responding can still count towards `min-replicas-to-write`.
     pub max_replica_lag_ms: u64,
     pub needed_replicas: u64,
 }
 
-impl FailoverTiming {
+impl EarliestGrantSettings {
     /// How long a failover may take before a third server could have been promoted and granted locks. The gap is
     /// measured from when the old primary last met `min-replicas-to-write` until the new primary first does.
     ///
@@ -125,7 +125,7 @@ impl FailoverState {
         self.had_enough_replicas_at = Some(now);
         if let Some(promotion) = &mut self.promotion {
             let gap_ms = elapsed_ms(promotion.at, now);
-            promotion.ms_until_enough_replicas.get_or_insert(gap_ms);
+            promotion.enough_replicas_after_ms.get_or_insert(gap_ms);
         }
     }
 
@@ -134,14 +134,14 @@ impl FailoverState {
         self.has_synced = true;
     }
 
-    /// Records a promotion to primary. Call it after [`IsolationTracker::begin_as_primary`].
-    pub fn on_promotion(&mut self, timing: FailoverTiming, now: Now) {
+    /// Records a promotion to primary. Call it after [`IsolationTracker::reset_assuming_unseen_servers`].
+    pub fn on_promotion(&mut self, timing: EarliestGrantSettings, now: Now) {
         self.isolation.on_promotion(now);
         self.demotion = None;
         self.promotion = Some(Promotion {
             at: now,
             max_majority_gap_ms: timing.max_majority_gap_ms(),
-            ms_until_enough_replicas: None,
+            enough_replicas_after_ms: None,
         });
     }
 
@@ -206,7 +206,7 @@ impl FailoverState {
         SafetyRule::WholeHistory.require(missing == 0, ProofRejection::MissingWrites(missing))?;
 
         SafetyRule::Majority.require(
-            promotion.ms_until_enough_replicas.is_some(),
+            promotion.enough_replicas_after_ms.is_some(),
             ProofRejection::NoMajority,
         )?;
         // Bound the gap during which neither primary had enough replicas. The old primary measured from the start of
@@ -214,7 +214,7 @@ impl FailoverState {
         // two intervals overlap, so their sum is an upper bound that needs no comparison of clocks.
         let gap_ms = proof
             .majority_gap_ms
-            .saturating_add(promotion.ms_until_enough_replicas.unwrap_or(0));
+            .saturating_add(promotion.enough_replicas_after_ms.unwrap_or(0));
         let max_ms = promotion.max_majority_gap_ms;
         SafetyRule::ShortGap
             .require(gap_ms < max_ms, ProofRejection::TooSlow { gap_ms, max_ms })?;

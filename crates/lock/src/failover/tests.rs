@@ -4,7 +4,7 @@ use super::*;
 use crate::quiet::{Doubt, with_drift_margin};
 use crate::time::{MonotonicMillis, UnixMicros};
 
-const TIMING: FailoverTiming = FailoverTiming {
+const TIMING: EarliestGrantSettings = EarliestGrantSettings {
     quiet_ms: 10_000,
     max_replica_lag_ms: 3_000,
     needed_replicas: 1,
@@ -30,7 +30,7 @@ fn review(failover: &mut FailoverState, ms: u64, acknowledged: Option<u64>) -> O
     let seen = ReplicationState {
         position: position(ms),
         acknowledged_offsets: Vec::from_iter(acknowledged),
-        needed_replicas: 1,
+        min_replicas_to_write: 1,
         is_min_replicas_met: acknowledged.is_some(),
         is_in_cluster: false,
     };
@@ -41,7 +41,7 @@ fn review(failover: &mut FailoverState, ms: u64, acknowledged: Option<u64>) -> O
 fn promoted() -> FailoverState {
     let mut failover = FailoverState::default();
     failover.on_synced();
-    failover.isolation.begin_as_primary();
+    failover.isolation.reset_assuming_unseen_servers();
     failover.on_promotion(TIMING, at(0));
     failover
 }

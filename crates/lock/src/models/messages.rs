@@ -14,7 +14,7 @@ use crate::permits::Permits;
 use crate::queue::{Client, WaitLimits};
 use crate::record::{Owner, RequestId};
 use crate::refusal::Refusal;
-use crate::rules::{Acquire, HoldUpdate, Mode, Requester};
+use crate::rules::{Acquire, Mode, ReleaseOrRenewResult, Requester};
 use crate::time::{MonotonicMicros, Now, UnixMicros};
 use crate::watchdog::ClientId;
 use proptest::prelude::*;
@@ -110,7 +110,7 @@ fn new_engine() -> Engine<Connection> {
         total: 100,
         per_lock: 100,
         per_user: 100,
-        per_client: 100,
+        kept_places_per_client: 100,
         blocked: 0,
     };
     engine
@@ -234,7 +234,7 @@ impl World {
                 ttl: Ttl::clamped(call.ttl),
                 request_id: RequestId::new(name.as_bytes()),
                 mode: call.mode,
-                earlier_token: None,
+                replayed_token: None,
             },
             wait: Wait::Queue {
                 keep_ms: call.keep,
@@ -289,7 +289,7 @@ impl World {
             if self
                 .engine
                 .renew(&mut self.keys, LOCK, &lease, now, &caller)
-                == Ok(HoldUpdate::Applied)
+                == Ok(ReleaseOrRenewResult::Applied)
             {
                 self.believe_reply(client, call, token);
             }
@@ -314,12 +314,13 @@ impl World {
                 return true;
             };
             let name = call.number.to_string();
-            let state = self
-                .keys
-                .state(LOCK, Requester::for_owner(owner(&name)), now);
+            let state =
+                self.keys
+                    .prune_and_read_state(LOCK, Requester::for_owner(owner(&name)), now);
             let own = state.expect("it is a lock").hold_of(owner(&name));
             own.is_some_and(|own| {
-                own.matches_token(Some(token)) && own.deadline >= Some(Deadline(end.cast_signed()))
+                own.matches_token_if_given(Some(token))
+                    && own.deadline >= Some(Deadline(end.cast_signed()))
             })
         })
     }

@@ -8,8 +8,8 @@ use crate::fence::{Token, TokenGenerator};
 use crate::lease::{Deadline, Ttl};
 use crate::record::{Owner, RequestId};
 use crate::rules::{
-    Acquire, AcquireDecision, GrantWrite, Hold, LockState, Mode, RecordWrite, ReleaseDecision,
-    RenewDecision, StateAfterRelease, acquire, release, renew,
+    Acquire, AcquireDecision, ExclusiveHold, GrantWrite, LockState, Mode, RecordWrite,
+    ReleaseDecision, RenewDecision, StateAfterRelease, acquire, release, renew,
 };
 use crate::time::{UnixMicros, UnixMillis};
 use proptest::prelude::*;
@@ -25,7 +25,7 @@ impl Keyspace {
         self.value
             .as_ref()
             .map_or(LockState::Free, |(value, deadline)| {
-                LockState::Exclusive(Hold::of_string(value, *deadline))
+                LockState::Exclusive(ExclusiveHold::of_string(value, *deadline))
             })
     }
 
@@ -202,7 +202,7 @@ impl Pair {
                 .as_ref()
                 .map(|id| RequestId::new(id).expect("in range")),
             mode: Mode::Exclusive { reentrant },
-            earlier_token: None,
+            replayed_token: None,
         };
         let micros = self.micros();
         let decision = acquire(

@@ -79,7 +79,12 @@ impl Monitor {
     }
 
     /// Records that a lock passes to a waiter because the lease of its holder expired.
-    pub(crate) fn record_expiry(&mut self, lock: Lock<'_>, holder: &CachedHolder, now: Now) {
+    pub(crate) fn record_hand_over_after_expiry(
+        &mut self,
+        lock: Lock<'_>,
+        holder: &CachedHolder,
+        now: Now,
+    ) {
         if let Some(entry) = self.slow_log.add(Event::Expired, lock, now)
             && let CachedHolder::Exclusive(owner, token) = holder
         {

@@ -48,14 +48,14 @@ pub struct Entry {
 pub struct SlowLog {
     /// The entries of each kind of event, newest first.
     entries_by_kind: BTreeMap<Event, VecDeque<Entry>>,
-    max_len: usize,
+    max_len_per_kind: usize,
     last_id: u64,
 }
 
 impl SlowLog {
     /// Sets how many entries of each kind are kept, and drops older ones.
-    pub fn set_max_len(&mut self, max_len: usize) {
-        self.max_len = max_len;
+    pub fn set_max_len_per_kind(&mut self, max_len: usize) {
+        self.max_len_per_kind = max_len;
         for ring in self.entries_by_kind.values_mut() {
             ring.truncate(max_len);
             ring.shrink_to(max_len);
@@ -65,12 +65,12 @@ impl SlowLog {
     /// Adds an entry for the caller to fill in. `None` if the log is off, or the key is too long.
     #[cold]
     pub(super) fn add(&mut self, event: Event, lock: Lock<'_>, now: Now) -> Option<&mut Entry> {
-        if self.max_len == 0 || lock.key.len() > MAX_KEY_LEN {
+        if self.max_len_per_kind == 0 || lock.key.len() > MAX_KEY_LEN {
             return None;
         }
         self.last_id += 1;
         let ring = self.entries_by_kind.entry(event).or_default();
-        ring.truncate(self.max_len - 1);
+        ring.truncate(self.max_len_per_kind - 1);
         ring.push_front(Entry {
             id: self.last_id,
             time: now.wall.as_millis(),

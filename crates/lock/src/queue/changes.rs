@@ -46,13 +46,16 @@ impl<C: Client> WaitTable<C> {
             .queue_entries
             .update(|places| places + locks.len());
         if matches!(waiter.wait_state, WaitState::Queued(_)) {
-            *self.queued_per_client.entry(waiter.client_id).or_default() += 1;
+            *self
+                .kept_places_per_client
+                .entry(waiter.client_id)
+                .or_default() += 1;
         }
         self.index_wait(&waiter, ticket);
         let entry = Entry {
             waiter,
             locks,
-            progress: MultiKeyProgress::default(),
+            multi_key_progress: MultiKeyProgress::default(),
         };
         self.waiters.insert(ticket, Box::new(entry));
         ticket
@@ -65,14 +68,14 @@ impl<C: Client> WaitTable<C> {
         if let Some(&head) = queue.and_then(|queue| queue.tickets.first())
             && let Some(entry) = self.waiters.get_mut(&head)
         {
-            entry.progress.first_in_line_count = 0;
+            entry.multi_key_progress.first_in_line_count = 0;
         }
     }
 
     /// Removes a waiter from its queues. Returns `None` if it is no longer waiting.
     ///
     /// Schedules a recheck of each lock for which it was first in line, since the next waiter may now get that lock.
-    pub fn leave(&mut self, ticket: Ticket) -> Option<Waiter<C>> {
+    pub fn remove_and_schedule_rechecks(&mut self, ticket: Ticket) -> Option<Waiter<C>> {
         let locks = self.waiters.get(&ticket)?.locks.clone();
         let headed: LockNames = locks
             .into_iter()
@@ -80,19 +83,26 @@ impl<C: Client> WaitTable<C> {
             .collect();
         let entry = self.remove(ticket)?;
         for lock in headed {
-            self.schedule_recheck(lock);
+            self.schedule_immediate_recheck(lock);
         }
         Some(entry.waiter)
     }
 
     /// Detaches a blocked client from its waiter. A `BLOCK` waiter leaves the queue, while a `QUEUE` waiter stays for
     /// another `keep_ms`, so that the client can retry. Returns the client, and whether the waiter stays.
-    pub fn detach_client(&mut self, handle: C::Handle, now: MonotonicMillis) -> Option<(C, bool)> {
+    pub fn detach_blocked_client(
+        &mut self,
+        handle: C::Handle,
+        now: MonotonicMillis,
+    ) -> Option<(C, bool)> {
         let ticket = *self.blocked.get(&handle)?;
         if let Some(client) = self.detach_from_kept_place(ticket, now) {
             return Some((client, true));
         }
-        let client = self.leave(ticket)?.wait_state.into_client()?;
+        let client = self
+            .remove_and_schedule_rechecks(ticket)?
+            .wait_state
+            .into_client()?;
         Some((client, false))
     }
 
@@ -135,8 +145,8 @@ impl<C: Client> WaitTable<C> {
     pub(crate) fn move_to_client(&mut self, ticket: Ticket, client_id: ClientId) {
         let before = self.waiter(ticket).map(|waiter| waiter.client_id);
         if let Some(before) = before.filter(|before| *before != client_id) {
-            self.decrement_queued_per_client(before);
-            *self.queued_per_client.entry(client_id).or_default() += 1;
+            self.decrement_client_kept_places(before);
+            *self.kept_places_per_client.entry(client_id).or_default() += 1;
             self.change_wait(ticket, |waiter| {
                 waiter.client_id = client_id;
                 Some(())
@@ -144,7 +154,8 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    /// Applies `change` to a waiter, and updates its entries in `timeouts`, `blocked` and `orphans.tickets_by_client`.
+    /// Applies `change` to a waiter, and updates its entries in `timeouts`, `blocked` and
+    /// `orphans.tracked_tickets_by_client`.
     fn change_wait<R>(
         &mut self,
         ticket: Ticket,
@@ -162,7 +173,7 @@ impl<C: Client> WaitTable<C> {
         let wait_state = &waiter.wait_state;
         if wait_state.opted_in_grant_channel().is_some() {
             self.orphans
-                .tickets_by_client
+                .tracked_tickets_by_client
                 .insert((waiter.client_id, ticket));
         }
         if let Some(until) = wait_state.next_timeout() {
@@ -177,7 +188,7 @@ impl<C: Client> WaitTable<C> {
         let wait_state = &waiter.wait_state;
         if wait_state.opted_in_grant_channel().is_some() {
             self.orphans
-                .tickets_by_client
+                .tracked_tickets_by_client
                 .remove(&(waiter.client_id, ticket));
         }
         if let Some(until) = wait_state.next_timeout() {
@@ -188,11 +199,11 @@ impl<C: Client> WaitTable<C> {
         }
     }
 
-    fn decrement_queued_per_client(&mut self, client: ClientId) {
-        if let Some(kept) = self.queued_per_client.get_mut(&client) {
+    fn decrement_client_kept_places(&mut self, client: ClientId) {
+        if let Some(kept) = self.kept_places_per_client.get_mut(&client) {
             *kept -= 1;
             if *kept == 0 {
-                self.queued_per_client.remove(&client);
+                self.kept_places_per_client.remove(&client);
             }
         }
     }
@@ -208,36 +219,44 @@ impl<C: Client> WaitTable<C> {
         let Some(entry) = self.waiters.get(&ticket) else {
             return false;
         };
-        let headed = entry.progress.first_in_line_count;
+        let headed = entry.multi_key_progress.first_in_line_count;
         let more = entry.locks.get(headed..).unwrap_or_default().iter();
         let headed = headed + more.take_while(|lock| self.is_head(lock, ticket)).count();
         self.waiters.get_mut(&ticket).is_some_and(|entry| {
-            entry.progress.first_in_line_count = headed;
+            entry.multi_key_progress.first_in_line_count = headed;
             headed >= entry.locks.len()
         })
     }
 
     /// Returns the next of a waiter's locks to check, given that `looked_at` of them have been checked, or `None` if
-    /// all have. The order starts at the lock that was last [found held](WaitTable::record_held_lock), since that one
-    /// is the most likely to be held still.
+    /// all have. The order starts at the lock that was last [found held](WaitTable::record_blocking_lock), since that
+    /// one is the most likely to be held still.
     pub fn next_lock_to_check(&self, ticket: Ticket, looked_at: usize) -> Option<&LockName> {
         let entry = self.waiters.get(&ticket)?;
         let len = entry.locks.len();
-        let index = entry.progress.last_held_index.checked_add(looked_at)? % len.max(1);
+        let index = entry
+            .multi_key_progress
+            .last_blocking_lock_index
+            .checked_add(looked_at)?
+            % len.max(1);
         entry.locks.get(index).filter(|_| looked_at < len)
     }
 
     /// Records that one of the waiter's locks is held, so that the next scan starts at that lock. `looked_at` is the
     /// index for which [`next_lock_to_check`](Self::next_lock_to_check) returned it.
-    pub fn record_held_lock(&mut self, ticket: Ticket, looked_at: usize) {
+    pub fn record_blocking_lock(&mut self, ticket: Ticket, looked_at: usize) {
         if let Some(entry) = self.waiters.get_mut(&ticket) {
             let len = entry.locks.len().max(1);
-            entry.progress.last_held_index =
-                entry.progress.last_held_index.saturating_add(looked_at) % len;
+            entry.multi_key_progress.last_blocking_lock_index = entry
+                .multi_key_progress
+                .last_blocking_lock_index
+                .saturating_add(looked_at)
+                % len;
         }
     }
 
-    /// Like [`leave`](Self::leave), but schedules no rechecks, and returns the whole entry.
+    /// Like [`remove_and_schedule_rechecks`](Self::remove_and_schedule_rechecks), but schedules no rechecks, and
+    /// returns the whole entry.
     pub(super) fn remove(&mut self, ticket: Ticket) -> Option<Entry<C>> {
         let entry = self.waiters.remove(&ticket)?;
         self.deferred.remove(&ticket);
@@ -262,7 +281,7 @@ impl<C: Client> WaitTable<C> {
         let places = &entry.waiter.user.queue_entries;
         places.update(|places| places - entry.locks.len());
         if matches!(entry.waiter.wait_state, WaitState::Queued(_)) {
-            self.decrement_queued_per_client(entry.waiter.client_id);
+            self.decrement_client_kept_places(entry.waiter.client_id);
         }
         self.unindex_wait(&entry.waiter, ticket);
         Some(*entry)
@@ -294,19 +313,19 @@ impl<C: Client> WaitTable<C> {
     /// Removes the head of a queue.
     pub fn take_head(&mut self, name: &LockName) -> Option<Waiter<C>> {
         let ticket = *self.queue(name.as_lock())?.tickets.first()?;
-        self.leave(ticket)
+        self.remove_and_schedule_rechecks(ticket)
     }
 
     /// Removes and returns one waiter whose client is blocked, or `None` if there is none.
     pub fn take_blocked(&mut self) -> Option<Waiter<C>> {
         let (_, ticket) = self.blocked.first_key_value()?;
-        self.leave(*ticket)
+        self.remove_and_schedule_rechecks(*ticket)
     }
 
     /// Removes and returns the oldest waiter, or `None` if the table is empty.
     pub fn take_oldest(&mut self) -> Option<Waiter<C>> {
         let (ticket, _) = self.waiters.first_key_value()?;
-        self.leave(*ticket)
+        self.remove_and_schedule_rechecks(*ticket)
     }
 
     /// Removes an empty queue and everything that belongs to it.
@@ -315,7 +334,7 @@ impl<C: Client> WaitTable<C> {
         if let Some(mut queue) = queues.and_then(|queues| queues.remove(&name.key)) {
             self.holders.remove(name, &mem::take(&mut queue.holder));
             queue.earliest_lease_deadline = None;
-            queue.sharers_cache.take();
+            queue.waiting_sharers_cache.take();
             if let Some(after) = queue.recheck_after.take() {
                 self.expiry_rechecks.remove(&(after, name.clone()));
             }

@@ -25,7 +25,7 @@ impl<C: Client> WaitTable<C> {
         if let Some(holder) = queue.and_then(|queue| queue.holder.replacement_if_changed(state)) {
             self.cache_holder(name, holder);
         }
-        self.cache_deadline(name, state.next_expiry());
+        self.cache_deadline_and_schedule_recheck(name, state.next_expiry());
     }
 
     /// Caches a contended lock's holder.
@@ -44,7 +44,11 @@ impl<C: Client> WaitTable<C> {
     /// Caches the deadline of a contended lock's lease, and schedules a recheck of the lock for that time. If an
     /// earlier recheck is already scheduled, it is kept instead, and will find the new deadline. Extending a lease
     /// therefore needs no rescheduling.
-    pub fn cache_deadline(&mut self, name: &LockName, deadline: Option<Deadline>) {
+    pub fn cache_deadline_and_schedule_recheck(
+        &mut self,
+        name: &LockName,
+        deadline: Option<Deadline>,
+    ) {
         let Some(queue) = self.queue_mut(name) else {
             return;
         };
@@ -66,7 +70,7 @@ impl<C: Client> WaitTable<C> {
     }
 
     /// Schedules an immediate recheck of a contended lock.
-    pub fn schedule_recheck(&mut self, name: LockName) {
+    pub fn schedule_immediate_recheck(&mut self, name: LockName) {
         let mark = self.next_recheck_number;
         if let Some(queue) = self.queue_mut(&name)
             && queue.immediate_recheck_number.is_none()
@@ -78,7 +82,7 @@ impl<C: Client> WaitTable<C> {
     }
 
     /// Cancels a lock's pending immediate recheck, because the caller is checking the lock now.
-    pub(super) fn cancel_recheck(&mut self, name: &LockName) {
+    pub(super) fn cancel_immediate_recheck(&mut self, name: &LockName) {
         if !self.immediate_rechecks.is_empty()
             && let Some(mark) = self
                 .queue_mut(name)
@@ -96,7 +100,7 @@ impl<C: Client> WaitTable<C> {
         if let Some(queue) = self.queue_mut(&name) {
             queue.is_key_possibly_deleted = is_deleted;
             queue.earliest_lease_deadline = (!is_deleted).then_some(Deadline(0));
-            self.schedule_recheck(name);
+            self.schedule_immediate_recheck(name);
         }
     }
 
@@ -152,10 +156,10 @@ impl<C: Client> WaitTable<C> {
             wall_deadline: self
                 .expiry_rechecks
                 .first()
-                .map(|(deadline, _)| deadline.expires_at()),
+                .map(|(deadline, _)| deadline.first_expired_instant()),
             monotonic_deadline: self.timeouts.first().map(|(until, _)| until.as_micros()),
         }
-        .with_deadline(self.orphans.next_due().map(MonotonicMillis::as_micros))
+        .with_monotonic_deadline(self.orphans.next_due().map(MonotonicMillis::as_micros))
     }
 
     /// Takes one wait that has timed out at `now`. If only the `BLOCK` timeout of a `QUEUE` request expired, the
@@ -165,7 +169,8 @@ impl<C: Client> WaitTable<C> {
         if let Some(client) = self.detach_from_kept_place(ticket, now) {
             return Some(TimedOut::Poll(client));
         }
-        self.leave(ticket).map(TimedOut::Waiter)
+        self.remove_and_schedule_rechecks(ticket)
+            .map(TimedOut::Waiter)
     }
 
     /// Takes up to `count` locks that are due for a recheck, either because an immediate recheck was scheduled or
@@ -181,7 +186,7 @@ impl<C: Client> WaitTable<C> {
                 if let Some(queue) = self.queue_mut(&name) {
                     queue.recheck_after = None;
                 }
-                self.schedule_recheck(name);
+                self.schedule_immediate_recheck(name);
             }
         }
         let mut due = Vec::new();

@@ -32,7 +32,7 @@ pub(crate) use orphans::OrphanStep;
 pub use orphans::Orphans;
 pub use waiter::{Client, KeptPlace, Obstacle, Ticket, WaitLimits, WaitState, Waiter};
 
-use crate::holders::{CachedHolder, HolderIndex};
+use crate::holders::{CachedHolder, ContendedHolderIndex};
 use crate::lease::Deadline;
 use crate::name::{Lock, LockName, LockNames};
 use crate::owners::WaitersByOwner;
@@ -52,7 +52,7 @@ use std::rc::Rc;
 struct Entry<C> {
     waiter: Waiter<C>,
     locks: LockNames,
-    progress: MultiKeyProgress,
+    multi_key_progress: MultiKeyProgress,
 }
 
 /// Remembers how far the locks of a multi-key waiter have been checked. Without it, each release of one of those locks
@@ -63,7 +63,7 @@ struct MultiKeyProgress {
     /// this to 0 when another waiter may be inserted ahead of this one.
     first_in_line_count: usize,
     /// The index of the lock that was last found held, which is checked first.
-    last_held_index: usize,
+    last_blocking_lock_index: usize,
 }
 
 /// The waiters of one lock, and the lock's cached state.
@@ -91,7 +91,7 @@ struct Queue {
     /// The sequence number of this lock's entry in `WaitTable::immediate_rechecks`, if an immediate recheck is
     /// scheduled.
     immediate_recheck_number: Option<u64>,
-    sharers_cache: RefCell<Option<Box<sharers::CachedSharers>>>,
+    waiting_sharers_cache: RefCell<Option<Box<sharers::CachedWaitingSharers>>>,
 }
 
 impl Queue {
@@ -134,11 +134,11 @@ pub struct WaitTable<C: Client> {
     /// All waiters, indexed by owner.
     by_owner: WaitersByOwner,
     /// The known holders of contended locks.
-    holders: HolderIndex,
+    holders: ContendedHolderIndex,
     /// The waiters whose clients are blocked.
     blocked: BTreeMap<C::Handle, Ticket>,
     /// The number of `QUEUE` waiters per connection.
-    queued_per_client: BTreeMap<ClientId, usize>,
+    kept_places_per_client: BTreeMap<ClientId, usize>,
     pub orphans: Orphans,
     /// Queues with at least two requests, by the binary logarithm of their length.
     queues_by_length: BTreeMap<u32, BTreeSet<LockName>>,
@@ -154,7 +154,7 @@ pub struct WaitTable<C: Client> {
     sweep: Option<RecheckSweep>,
     next_ticket: u64,
     /// How many times a waiter has rejoined a queue at its earlier position. When this changes, the deadlock search
-    /// discards what it has cached in `Queue::sharers_cache`.
+    /// discards what it has cached in `Queue::waiting_sharers_cache`.
     rejoin_count: u64,
     /// The ticket at which [`oldest_wait_start`](WaitTable::oldest_wait_start) resumes its scan. Earlier waiters are
     /// known to wait for keys that the scan ignores.
@@ -168,9 +168,9 @@ impl<C: Client> Default for WaitTable<C> {
             queues: BTreeMap::new(),
             spare_queue: None,
             by_owner: WaitersByOwner::default(),
-            holders: HolderIndex::default(),
+            holders: ContendedHolderIndex::default(),
             blocked: BTreeMap::new(),
-            queued_per_client: BTreeMap::default(),
+            kept_places_per_client: BTreeMap::default(),
             orphans: Orphans::default(),
             queues_by_length: BTreeMap::new(),
             expiry_rechecks: BTreeSet::new(),
@@ -235,7 +235,7 @@ impl<C: Client> WaitTable<C> {
     }
 
     /// The requests that wait for a lock, in queue order.
-    pub fn queue_of(&self, lock: Lock<'_>) -> impl Iterator<Item = &Waiter<C>> {
+    pub fn waiters_for(&self, lock: Lock<'_>) -> impl Iterator<Item = &Waiter<C>> {
         self.queue(lock)
             .into_iter()
             .flat_map(|queue| &queue.tickets)
@@ -244,7 +244,7 @@ impl<C: Client> WaitTable<C> {
 
     /// The first request in the queue of a lock.
     pub fn head(&self, name: &LockName) -> Option<&Waiter<C>> {
-        self.queue_of(name.as_lock()).next()
+        self.waiters_for(name.as_lock()).next()
     }
 
     /// Returns up to `count` contended locks of a database with their queue lengths, longest first. The result is
@@ -283,7 +283,11 @@ impl<C: Client> WaitTable<C> {
     }
 
     /// The cached holder of a contended lock, or `None` if its lease has expired or the cache may be stale.
-    pub(super) fn cached_holder(&self, name: &LockName, now: UnixMillis) -> Option<&CachedHolder> {
+    pub(super) fn valid_cached_holder(
+        &self,
+        name: &LockName,
+        now: UnixMillis,
+    ) -> Option<&CachedHolder> {
         let queue = self.queue(name.as_lock())?;
         let is_over = queue
             .earliest_lease_deadline
@@ -292,7 +296,7 @@ impl<C: Client> WaitTable<C> {
             .then_some(&queue.holder)
     }
 
-    pub(super) fn holders(&self) -> &HolderIndex {
+    pub(super) fn holders(&self) -> &ContendedHolderIndex {
         &self.holders
     }
 
@@ -307,9 +311,9 @@ impl<C: Client> WaitTable<C> {
 
     /// Whether a `QUEUE` waiter has expired because its client did not retry in time, although the timer has not
     /// removed it yet.
-    pub fn is_abandoned(&self, ticket: Ticket, now: MonotonicMillis) -> bool {
+    pub fn is_expired_kept_place(&self, ticket: Ticket, now: MonotonicMillis) -> bool {
         self.waiter(ticket)
-            .is_some_and(|waiter| waiter.wait_state.is_abandoned(now))
+            .is_some_and(|waiter| waiter.wait_state.is_expired_kept_place(now))
     }
 
     /// Whether a waiter is an [orphan](Orphans): a `QUEUE` request whose connection has closed, and that has not been
@@ -320,7 +324,7 @@ impl<C: Client> WaitTable<C> {
     }
 
     /// The tickets of `owner`'s waiters for `lock`, in order of arrival.
-    pub(crate) fn tickets_of(&self, lock: Lock<'_>, owner: Owner<'_>) -> Vec<Ticket> {
+    pub(crate) fn owner_tickets_for_lock(&self, lock: Lock<'_>, owner: Owner<'_>) -> Vec<Ticket> {
         self.contended_name(lock)
             .map(|name| self.by_owner.tickets_of(&owner.into(), &name))
             .unwrap_or_default()
@@ -393,15 +397,19 @@ impl<C: Client> WaitTable<C> {
             return Err(Refusal::TooManyOwnerWaits);
         }
         let more = locks.len();
-        let kept = |client| self.queued_per_client.get(&client).map_or(0, |kept| *kept) as u64;
+        let kept = |client| {
+            self.kept_places_per_client
+                .get(&client)
+                .map_or(0, |kept| *kept) as u64
+        };
         let is_long = |lock: &LockName| self.waiter_count(lock.as_lock()) as u64 >= limits.per_lock;
-        let full = if (self.by_owner.len() + more) as u64 > limits.total {
+        let full = if (self.by_owner.queue_entry_count() + more) as u64 > limits.total {
             "lock.max-waiters"
         } else if locks.iter().any(is_long) {
             "lock.max-waiters-per-key"
         } else if (user.queue_entries.get() + more) as u64 > limits.per_user {
             "lock.max-waiters-per-user"
-        } else if keeper.is_some_and(|client| kept(client) >= limits.per_client) {
+        } else if keeper.is_some_and(|client| kept(client) >= limits.kept_places_per_client) {
             "lock.max-waiters-per-client"
         } else if keeper.is_none() && self.blocked.len() as u64 >= limits.blocked {
             "maxclients"

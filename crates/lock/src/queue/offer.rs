@@ -7,7 +7,8 @@ use crate::name::{LockName, LockNames};
 use crate::quiet::MaxTtl;
 use crate::refusal::Refusal;
 use crate::rules::{
-    AcquireDecision, GrantWrite, Hold, LockState, acquire, grant_with_token, lease_deadline,
+    AcquireDecision, ExclusiveHold, GrantWrite, LockState, acquire, grant_write_with_token,
+    lease_deadline,
 };
 use crate::time::Now;
 use crate::unclaimed::QueueRank;
@@ -75,7 +76,7 @@ impl<C: Client> WaitTable<C> {
         max_ttl: MaxTtl,
         fence: &mut TokenGenerator,
     ) -> Result<Offer<C>, Refusal> {
-        self.cancel_recheck(name);
+        self.cancel_immediate_recheck(name);
         let Some(queue) = self.queue(name.as_lock()) else {
             return Ok(Offer::Declined);
         };
@@ -109,7 +110,7 @@ impl<C: Client> WaitTable<C> {
         }
         let asked = head
             .waiter
-            .as_acquire_granted_at(now.monotonic.as_millis(), max_ttl);
+            .as_acquire_with_grant_ttl(now.monotonic.as_millis(), max_ttl);
         match acquire(state, &asked, false, now.wall, fence) {
             AcquireDecision::Granted(token, write) => {
                 let passed = HandedLock {
@@ -155,7 +156,7 @@ impl<C: Client> WaitTable<C> {
             .iter()
             .map(|name| HandedLock {
                 name: name.clone(),
-                write: grant_with_token(token, &asked, now.wall),
+                write: grant_write_with_token(token, &asked, now.wall),
                 expired_holder: self
                     .queue(name.as_lock())
                     .filter(|queue| queue.has_lease_expired(now.wall))
@@ -197,7 +198,7 @@ impl<C: Client> WaitTable<C> {
                     GrantWrite::Share(..) => CachedHolder::Shared,
                 };
                 self.cache_holder(&passed.name, holder);
-                self.cache_deadline(&passed.name, passed.write.deadline());
+                self.cache_deadline_and_schedule_recheck(&passed.name, passed.write.deadline());
             }
         }
         Offer::Accepted(HandOver {
@@ -226,7 +227,7 @@ impl<C: Client> WaitTable<C> {
             let Some(entry) = self.waiters.get(&ticket) else {
                 continue;
             };
-            let mut asked = entry.waiter.as_acquire_granted_at(monotonic, max_ttl);
+            let mut asked = entry.waiter.as_acquire_with_grant_ttl(monotonic, max_ttl);
             if entry.locks.len() > 1 || !max_ttl.allows(entry.waiter.ttl) {
                 continue;
             }
@@ -237,7 +238,7 @@ impl<C: Client> WaitTable<C> {
                     && other.waiter.as_acquire().request_id == asked.request_id
                     && other.locks == entry.locks
             });
-            asked.earlier_token = original.map(|_| token);
+            asked.replayed_token = original.map(|_| token);
             let repeated = original.map_or(0, |original| original.hold_index);
             let next = granted
                 .iter()
@@ -246,7 +247,7 @@ impl<C: Client> WaitTable<C> {
                 .unwrap_or(0);
             let hold = match &mut passed.write {
                 GrantWrite::Record(put) => {
-                    let hold = Hold::of_string(&put.value, put.deadline);
+                    let hold = ExclusiveHold::of_string(&put.value, put.deadline);
                     match acquire(&LockState::Exclusive(hold), &asked, false, now.wall, fence) {
                         AcquireDecision::Reentered(_, more) => {
                             *put = more;
@@ -287,10 +288,10 @@ impl<C: Client> WaitTable<C> {
     pub(crate) fn are_all_indexes_empty(&self) -> bool {
         self.contended_len() == 0
             && self.waiters.is_empty()
-            && self.by_owner.len() == 0
+            && self.by_owner.queue_entry_count() == 0
             && self.holders.is_empty()
             && self.blocked.is_empty()
-            && self.queued_per_client.is_empty()
+            && self.kept_places_per_client.is_empty()
             && !self.orphans.has_tracked_waiters()
             && self.queues_by_length.is_empty()
             && self.expiry_rechecks.is_empty()

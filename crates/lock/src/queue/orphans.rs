@@ -41,11 +41,11 @@ pub(crate) enum OrphanStep {
 #[derive(Debug, Default)]
 pub struct Orphans {
     /// The waiters that become orphans if their connection closes.
-    pub(super) tickets_by_client: BTreeSet<(ClientId, Ticket)>,
+    pub(super) tracked_tickets_by_client: BTreeSet<(ClientId, Ticket)>,
     closed_clients: BTreeSet<ClientId>,
     /// Closed connections in order of their notification time, each with the next ticket to notify.
-    to_notify: VecDeque<(MonotonicMillis, ClientId, Ticket)>,
-    to_drop: BTreeSet<(MonotonicMillis, ClientId)>,
+    closed_clients_to_notify: VecDeque<(MonotonicMillis, ClientId, Ticket)>,
+    closed_clients_to_drop: BTreeSet<(MonotonicMillis, ClientId)>,
     /// The `NOTIFY` channels of clients that have recently reconnected and retried a request. Each maps to the time
     /// until which that client's other waiters are kept.
     reconnected_channels: BTreeMap<Rc<[u8]>, MonotonicMillis>,
@@ -60,7 +60,7 @@ pub struct Orphans {
 impl Orphans {
     /// Whether any waiter is an [orphan](Orphans), or would become one if its connection closed.
     pub fn has_tracked_waiters(&self) -> bool {
-        !self.tickets_by_client.is_empty()
+        !self.tracked_tickets_by_client.is_empty()
     }
 
     /// Called when a connection closes. If that leaves [orphans](Orphans), schedules the messages that prompt their
@@ -70,7 +70,8 @@ impl Orphans {
             && self.closed_clients.insert(client)
         {
             let due = MonotonicMillis(now.0 + NOTIFY_AFTER_MS);
-            self.to_notify.push_back((due, client, Ticket::FIRST));
+            self.closed_clients_to_notify
+                .push_back((due, client, Ticket::FIRST));
         }
     }
 
@@ -91,14 +92,14 @@ impl Orphans {
             .insert(channel, MonotonicMillis(now.0 + GRACE_MS));
     }
 
-    /// Postpones dropping the waiters of the first connection in `to_drop`, if their client has recently retried
-    /// another request with the same `channel`. Returns whether the drop was postponed.
+    /// Postpones dropping the waiters of the first connection in `closed_clients_to_drop`, if their client has recently
+    /// retried another request with the same `channel`. Returns whether the drop was postponed.
     pub(crate) fn postpone_drop(&mut self, channel: &[u8], now: MonotonicMillis) -> bool {
         if let Some(&until) = self.reconnected_channels.get(channel)
             && until > now
-            && let Some((_, client)) = self.to_drop.pop_first()
+            && let Some((_, client)) = self.closed_clients_to_drop.pop_first()
         {
-            self.to_drop.insert((until, client));
+            self.closed_clients_to_drop.insert((until, client));
             return true;
         }
         false
@@ -113,9 +114,9 @@ impl Orphans {
     }
 
     pub(super) fn next_due(&self) -> Option<MonotonicMillis> {
-        let notify = self.to_notify.front().map(|(due, ..)| *due);
+        let notify = self.closed_clients_to_notify.front().map(|(due, ..)| *due);
         let drop = self
-            .to_drop
+            .closed_clients_to_drop
             .first()
             .map(|(due, _)| self.grace_until.max(*due));
         notify.into_iter().chain(drop).min()
@@ -123,34 +124,34 @@ impl Orphans {
 
     /// Returns the next action that is due for the waiters of closed connections, or `None` if nothing is due at `now`.
     pub(crate) fn next_step(&mut self, now: MonotonicMillis) -> Option<OrphanStep> {
-        if let Some(&(due, client, from)) = self.to_notify.front()
+        if let Some(&(due, client, from)) = self.closed_clients_to_notify.front()
             && due <= now
         {
-            self.to_notify.pop_front();
+            self.closed_clients_to_notify.pop_front();
             if let Some(ticket) = self.next_ticket_of_client(client, from) {
-                self.to_notify
+                self.closed_clients_to_notify
                     .push_front((due, client, Ticket(ticket.0 + 1)));
                 return Some(OrphanStep::Notify(ticket));
             }
-            self.to_drop
+            self.closed_clients_to_drop
                 .insert((MonotonicMillis(now.0 + GRACE_MS), client));
             return Some(OrphanStep::Advanced);
         }
-        let &(due, client) = self.to_drop.first()?;
+        let &(due, client) = self.closed_clients_to_drop.first()?;
         if self.grace_until.max(due) > now {
             return None;
         }
         if let Some(ticket) = self.next_ticket_of_client(client, Ticket::FIRST) {
             return Some(OrphanStep::Drop(ticket));
         }
-        self.to_drop.pop_first();
+        self.closed_clients_to_drop.pop_first();
         self.closed_clients.remove(&client);
         Some(OrphanStep::Advanced)
     }
 
     fn next_ticket_of_client(&self, client: ClientId, from: Ticket) -> Option<Ticket> {
         let mut places = self
-            .tickets_by_client
+            .tracked_tickets_by_client
             .range((client, from)..=(client, Ticket::LAST));
         places.next().map(|(_, ticket)| *ticket)
     }
@@ -168,7 +169,7 @@ mod tests {
                 OrphanStep::Notify(ticket) => notified.push(ticket.0),
                 OrphanStep::Drop(ticket) => {
                     orphans
-                        .tickets_by_client
+                        .tracked_tickets_by_client
                         .retain(|(_, other)| *other != ticket);
                     dropped.push(ticket.0);
                 }
@@ -183,7 +184,7 @@ mod tests {
         let mut orphans = Orphans::default();
         for number in [1, 2] {
             orphans
-                .tickets_by_client
+                .tracked_tickets_by_client
                 .insert((ClientId(number), Ticket(number)));
             orphans.connection_closed(ClientId(number), MonotonicMillis(0));
         }
@@ -203,7 +204,7 @@ mod tests {
             let mut orphans = Orphans::default();
             for (client, ticket) in [(1, 0), (1, 3), (2, 1), (3, 2)] {
                 orphans
-                    .tickets_by_client
+                    .tracked_tickets_by_client
                     .insert((ClientId(client), Ticket(ticket)));
             }
             for client in [1, 2, 4] {

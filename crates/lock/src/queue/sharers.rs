@@ -19,7 +19,7 @@ pub(crate) struct WaitingSharers {
 
 /// A cache entry, with the values that show whether it is still valid.
 #[derive(Debug)]
-pub(super) struct CachedSharers {
+pub(super) struct CachedWaitingSharers {
     sharers: WaitingSharers,
     /// The lock's highest token when this entry was cached. A new holder raises the token, which invalidates the entry.
     highest_token: Option<Token>,
@@ -35,14 +35,14 @@ pub(super) struct CachedSharers {
 impl<C: Client> WaitTable<C> {
     /// Takes a lock's cache entry, or returns an empty one if it is missing or stale. `highest` is the lock's current
     /// highest token.
-    pub(crate) fn take_cached_sharers(
+    pub(crate) fn take_cached_waiting_sharers(
         &self,
         name: &LockName,
         highest: Option<Token>,
     ) -> WaitingSharers {
         let note = self
             .queue(name.as_lock())
-            .and_then(|queue| queue.sharers_cache.take());
+            .and_then(|queue| queue.waiting_sharers_cache.take());
         match note {
             Some(note)
                 if note.highest_token == highest && note.rejoin_count == self.rejoin_count =>
@@ -57,18 +57,20 @@ impl<C: Client> WaitTable<C> {
     }
 
     /// Caches `sharers` for the next deadlock search. Does nothing if the lock has no queue.
-    pub(crate) fn cache_sharers(
+    pub(crate) fn cache_waiting_sharers(
         &self,
         name: &LockName,
         highest: Option<Token>,
         sharers: WaitingSharers,
     ) {
         if let Some(queue) = self.queue(name.as_lock()) {
-            queue.sharers_cache.replace(Some(Box::new(CachedSharers {
-                sharers,
-                highest_token: highest,
-                rejoin_count: self.rejoin_count,
-            })));
+            queue
+                .waiting_sharers_cache
+                .replace(Some(Box::new(CachedWaitingSharers {
+                    sharers,
+                    highest_token: highest,
+                    rejoin_count: self.rejoin_count,
+                })));
         }
     }
 

@@ -82,7 +82,7 @@ impl<C> WaitState<C> {
 
     /// Whether this is a `QUEUE` waiter that has expired because its client did not retry in time. The timer may remove
     /// it slightly later.
-    pub(crate) fn is_abandoned(&self, now: MonotonicMillis) -> bool {
+    pub(crate) fn is_expired_kept_place(&self, now: MonotonicMillis) -> bool {
         self.kept_place_between_retries()
             .is_some_and(|kept| kept.expires_at <= now)
     }
@@ -183,7 +183,7 @@ impl<C> Waiter<C> {
     /// A client that is blocked, or will be sent a grant message, gets the requested TTL. Any other client must retry
     /// to collect the grant, and may have died. So it gets a [provisional lease](crate::unclaimed), whose TTL is at
     /// most the time left for that retry.
-    pub fn as_acquire_granted_at(&self, now: MonotonicMillis, max_ttl: MaxTtl) -> Acquire<'_> {
+    pub fn as_acquire_with_grant_ttl(&self, now: MonotonicMillis, max_ttl: MaxTtl) -> Acquire<'_> {
         let ttl = self
             .wait_state
             .kept_place_between_retries()
@@ -207,7 +207,7 @@ impl<C> Waiter<C> {
             ttl: self.ttl,
             request_id: self.request_id.as_ref().map(RequestIdBuf::as_request_id),
             mode: self.mode,
-            earlier_token: None,
+            replayed_token: None,
         }
     }
 }
@@ -223,7 +223,7 @@ pub struct WaitLimits {
     /// `lock.max-waiters-per-user`: the limit for one ACL user.
     pub per_user: u64,
     /// `lock.max-waiters-per-client`: the limit on one connection's `QUEUE` waiters.
-    pub per_client: u64,
+    pub kept_places_per_client: u64,
     /// The limit on blocked clients. It keeps waiters from using up `maxclients`, so that holders can still connect to
     /// release their locks.
     pub blocked: u64,

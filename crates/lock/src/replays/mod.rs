@@ -18,7 +18,7 @@ mod segment;
 use super::fence::Token;
 use super::name::Lock;
 use super::record::{Owner, RequestId};
-use super::rules::HoldUpdate;
+use super::rules::ReleaseOrRenewResult;
 use super::time::MonotonicMillis;
 use foldhash::quality::RandomState;
 use segment::{Entry, EntryKind, KIND_BITS, SLOT_BYTES, Segment};
@@ -50,7 +50,7 @@ pub(crate) enum RecordedResult {
     /// An acquire was granted under this token.
     Acquire(Token),
     /// The reply to a release.
-    Release(HoldUpdate),
+    Release(ReleaseOrRenewResult),
     /// The acquire was withdrawn, or its lock has been released.
     End,
 }
@@ -142,7 +142,7 @@ impl ReplayCache {
         let candidates = self
             .segments
             .iter()
-            .filter(|segment| segment.may_contain(request));
+            .filter(|segment| segment.may_contain_request(request));
         if candidates.count() == 0 {
             return None;
         }
@@ -159,9 +159,9 @@ impl ReplayCache {
             }
             EntryKind::GaveUp => (value == 0).then_some(RecordedResult::End),
             EntryKind::Replied => [
-                HoldUpdate::Applied,
-                HoldUpdate::NotYours,
-                HoldUpdate::NoLock,
+                ReleaseOrRenewResult::Applied,
+                ReleaseOrRenewResult::NotYours,
+                ReleaseOrRenewResult::NoLock,
             ]
             .into_iter()
             .find(|done| encode_hold_update(*done) == value)
@@ -244,7 +244,7 @@ impl ReplayCache {
 
     fn push(&mut self, entry: Entry, now: MonotonicMillis) {
         if let Some(segment) = self.writable_segment(now) {
-            segment.push(entry);
+            segment.push_unless_duplicate(entry);
         }
     }
 
@@ -286,7 +286,7 @@ impl ReplayCache {
     }
 }
 
-fn encode_hold_update(done: HoldUpdate) -> u64 {
+fn encode_hold_update(done: ReleaseOrRenewResult) -> u64 {
     (done as i8).cast_unsigned().into()
 }
 
@@ -337,7 +337,7 @@ mod tests {
         let mut replays = ReplayCache::default();
         for number in 0..200_u64 {
             let now = MonotonicMillis(number * 1_000);
-            let recorded = RecordedResult::Release(HoldUpdate::Applied);
+            let recorded = RecordedResult::Release(ReleaseOrRenewResult::Applied);
             let bytes = number.to_be_bytes();
             let release = RequestKey::Release(id(&bytes));
             replays.remember(LOCK, owner(), release, recorded, now);

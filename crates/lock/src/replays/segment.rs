@@ -154,13 +154,13 @@ impl Segment {
 
     /// Whether this segment may have an entry for the request, according to its Bloom filter. There are no false
     /// negatives.
-    pub(super) fn may_contain(&self, request: u64) -> bool {
+    pub(super) fn may_contain_request(&self, request: u64) -> bool {
         self.filter.may_contain(request)
     }
 
     /// The latest entry of a request.
     pub(super) fn find_by_request(&self, request: u64) -> Option<Entry> {
-        if !self.may_contain(request) {
+        if !self.may_contain_request(request) {
             return None;
         }
         let position = self
@@ -186,7 +186,7 @@ impl Segment {
     }
 
     /// Adds `entry`, unless it equals the latest entry for its request. The segment must not be full.
-    pub(super) fn push(&mut self, entry: Entry) {
+    pub(super) fn push_unless_duplicate(&mut self, entry: Entry) {
         if self.find_by_request(entry.fingerprint) != Some(entry)
             && let Some(position) = Position::new(self.entries.len())
         {
@@ -211,7 +211,7 @@ mod tests {
         let mut segment = Segment::new(1 << 17, MonotonicMillis(0));
         let entry = |number: u64| Entry::new(spread_bits(number), EntryKind::Granted, number);
         let count = 1 << 16 | 1 << 8;
-        (0..count).for_each(|number| segment.push(entry(number)));
+        (0..count).for_each(|number| segment.push_unless_duplicate(entry(number)));
         for number in 0..count {
             assert_eq!(
                 segment.find_by_request(spread_bits(number)),

@@ -13,9 +13,9 @@ pub enum LockState<'a> {
     /// Nobody holds the lock.
     Free,
     /// One owner holds the lock exclusively.
-    Exclusive(Hold<'a>),
+    Exclusive(ExclusiveHold<'a>),
     /// One or more owners hold shares of the lock.
-    Shared(Shares),
+    Shared(SharedLockView),
 }
 
 /// The request for which a lock's state is read. A shared lock can have many holders, so only this owner's share and a
@@ -41,7 +41,7 @@ impl<'a> Requester<'a> {
 
 /// A summary of a shared lock's holders, as seen by one requester.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shares {
+pub struct SharedLockView {
     /// The requester's own share, if it has one.
     pub own_share: Option<Share>,
     /// The number of permits in use. They are counted only for a request with `LIMIT`.
@@ -52,7 +52,7 @@ pub struct Shares {
     pub highest_token: Option<Token>,
 }
 
-impl Shares {
+impl SharedLockView {
     /// Whether `permits` more would stay within `limit`. False if the permits in use were not counted.
     pub(super) fn has_room(&self, permits: Permits, limit: NonZeroU32) -> bool {
         self.permits_in_use
@@ -83,7 +83,7 @@ pub struct OwnerHold {
 
 impl OwnerHold {
     /// Whether `token` matches this hold. `None` matches any hold.
-    pub fn matches_token(&self, token: Option<Token>) -> bool {
+    pub fn matches_token_if_given(&self, token: Option<Token>) -> bool {
         token.is_none() || token == self.token
     }
 }
@@ -109,9 +109,9 @@ impl LockState<'_> {
     }
 
     /// The permits of the requester's share, or one if it has no share.
-    pub fn own_permits(&self) -> Permits {
+    pub fn own_permits_or_one(&self) -> Permits {
         match self {
-            Self::Shared(Shares {
+            Self::Shared(SharedLockView {
                 own_share: Some(own),
                 ..
             }) => own.permits,
@@ -128,8 +128,8 @@ impl LockState<'_> {
         }
     }
 
-    /// Whether the lock may have been acquired with a `REQID`. Always true for a shared lock, because [`Shares`] does
-    /// not include the holders' request ids.
+    /// Whether the lock may have been acquired with a `REQID`. Always true for a shared lock, because
+    /// [`SharedLockView`] does not include the holders' request ids.
     pub fn may_have_request_id(&self) -> bool {
         match self {
             Self::Free => false,
@@ -156,7 +156,7 @@ impl LockState<'_> {
 
 /// The state of an exclusively held lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Hold<'a> {
+pub struct ExclusiveHold<'a> {
     /// The holder's name. It can have any length if other software wrote the lock.
     pub owner: Cow<'a, [u8]>,
     /// The hold count, at least 1.
@@ -181,7 +181,7 @@ pub enum Layout<'a> {
     Hash,
 }
 
-impl<'a> Hold<'a> {
+impl<'a> ExclusiveHold<'a> {
     /// Interprets a string value as one of this module's records, or else as a plain lock.
     pub fn of_string(value: &'a [u8], deadline: Option<Deadline>) -> Self {
         match Record::parse(value) {

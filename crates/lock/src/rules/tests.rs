@@ -17,7 +17,7 @@ fn ttl(ms: i64) -> Ttl {
 
 /// A lock of which Alice holds a share. `has_same_request_id` says whether the share has the requester's `REQID`.
 fn shared(is_repeated: bool) -> LockState<'static> {
-    LockState::Shared(Shares {
+    LockState::Shared(SharedLockView {
         own_share: Some(Share {
             token: Some(Token::MIN),
             deadline: SHARE_DEADLINE,
@@ -37,7 +37,7 @@ fn acquire_share(state: &LockState<'_>, ms: i64, granted: Option<Token>) -> Acqu
         ttl: ttl(ms),
         request_id: RequestId::new(b"request"),
         mode: Mode::SHARED,
-        earlier_token: granted,
+        replayed_token: granted,
     };
     acquire(state, &asked, false, NOW, &mut TokenGenerator::default())
 }
@@ -66,14 +66,14 @@ fn renew_caps_only_the_deadline_of_a_share() {
     let renew = |state: &LockState<'_>| renew(state, alice(), None, ttl(MAX_TTL_MS), NOW);
     let capped = RenewDecision::Until(Some(Token::MIN), MAX_DEADLINE);
     assert_eq!(renew(&shared(false)), capped);
-    let exclusive = LockState::Exclusive(Hold::of_string(b"alice", None));
+    let exclusive = LockState::Exclusive(ExclusiveHold::of_string(b"alice", None));
     let whole = RenewDecision::Until(None, Deadline(1_000 + MAX_TTL_MS));
     assert_eq!(renew(&exclusive), whole);
 }
 
 #[test]
 fn hash_is_a_held_lock_only_if_its_count_is_positive() {
-    let hold = |count: &[u8]| Hold::of_hash(b"alice".to_vec(), count, None);
+    let hold = |count: &[u8]| ExclusiveHold::of_hash(b"alice".to_vec(), count, None);
     for (count, holds) in [(b"1", 1), (b"2", 2)] {
         let hold = hold(count).expect("a lock");
         assert!(hold.is_held_by(alice()));

@@ -44,12 +44,14 @@ impl WatchTable {
         let (mut more, mut replaced) = (0, 0);
         for lock in locks {
             match self.latest_watch(client, *lock) {
-                Some(watch) if watch.user.name() == user.name() => replaced += watch.renewal_rate(),
+                Some(watch) if watch.user.name() == user.name() => {
+                    replaced += watch.weighted_renewals_per_1000_s();
+                }
                 Some(_) => {}
                 None => more += 1,
             }
         }
-        self.check_watch_counts(client, user, ttl, more)?;
+        self.check_ttl_and_watch_counts(client, user, ttl, more)?;
         self.check_renewal_rate(
             user,
             (renewals_per_1000_s(ttl) * locks.len() as u64).saturating_sub(replaced),
@@ -70,17 +72,17 @@ impl WatchTable {
         let replaced = token
             .and_then(|token| self.watches.get(&(lock.into(), token, client)))
             .filter(|watch| watch.user.name() == user.name())
-            .map_or(0, Watch::renewal_rate);
+            .map_or(0, Watch::weighted_renewals_per_1000_s);
         self.check_renewal_rate(
             user,
             permits
-                .renewal_cost(renewals_per_1000_s(ttl))
+                .equivalent_single_permit_renewals(renewals_per_1000_s(ttl))
                 .saturating_sub(replaced),
         )
     }
 
     /// Fails if adding `more` watches with this TTL and these permits would violate the [`WatchLimits`].
-    pub fn check_limits(
+    pub fn check_limits_for_new_watches(
         &self,
         client: ClientId,
         user: &User,
@@ -88,10 +90,10 @@ impl WatchTable {
         permits: Permits,
         more: usize,
     ) -> Result<(), Refusal> {
-        self.check_watch_counts(client, user, ttl, more)?;
+        self.check_ttl_and_watch_counts(client, user, ttl, more)?;
         self.check_renewal_rate(
             user,
-            permits.renewal_cost(renewals_per_1000_s(ttl)) * more as u64,
+            permits.equivalent_single_permit_renewals(renewals_per_1000_s(ttl)) * more as u64,
         )
     }
 
@@ -105,14 +107,16 @@ impl WatchTable {
     }
 
     fn check_renewal_rate(&self, user: &User, more: u64) -> Result<(), Refusal> {
-        if more > 0 && user.renewal_rate.get() + more > self.limits.user_renewals_per_second * 1_000
+        if more > 0
+            && user.weighted_renewals_per_1000_s.get() + more
+                > self.limits.user_renewals_per_second * 1_000
         {
             return Err(Refusal::TooManyWatches("lock.max-renewals-per-user"));
         }
         Ok(())
     }
 
-    fn check_watch_counts(
+    fn check_ttl_and_watch_counts(
         &self,
         client: ClientId,
         user: &User,
@@ -133,7 +137,7 @@ impl WatchTable {
     }
 
     /// Fails if `MAX_WATCHERS` connections other than `client` already watch this hold.
-    pub fn check_watcher_limit(
+    pub fn check_watchers_per_hold(
         &self,
         lock: Lock<'_>,
         token: Token,

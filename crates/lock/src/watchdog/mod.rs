@@ -66,9 +66,10 @@ impl Watch {
         }
     }
 
-    /// What this watch adds to its user's [`renewal_rate`](User::renewal_rate).
-    fn renewal_rate(&self) -> u64 {
-        self.permits.renewal_cost(renewals_per_1000_s(self.ttl))
+    /// What this watch adds to its user's [`weighted_renewals_per_1000_s`](User::weighted_renewals_per_1000_s).
+    fn weighted_renewals_per_1000_s(&self) -> u64 {
+        self.permits
+            .equivalent_single_permit_renewals(renewals_per_1000_s(self.ttl))
     }
 
     /// Whether the lease may have expired because this renewal is late: an earlier attempt was refused, or the renewal
@@ -87,7 +88,7 @@ impl Watch {
     ) -> Result<Option<Deadline>, HoldLost> {
         let own = state
             .hold_of(self.owner.as_owner())
-            .filter(|own| own.matches_token(Some(self.token)))
+            .filter(|own| own.matches_token_if_given(Some(self.token)))
             .ok_or(HoldLost)?;
         let renewed = lease_deadline(state.is_shared(), self.ttl, now);
         Ok(own
@@ -186,8 +187,8 @@ impl WatchTable {
         watch.user.watches.update(|watches| watches + 1);
         watch
             .user
-            .renewal_rate
-            .update(|sum| sum + watch.renewal_rate());
+            .weighted_renewals_per_1000_s
+            .update(|sum| sum + watch.weighted_renewals_per_1000_s());
         self.by_renewal_time.insert((watch.renew_at, key.clone()));
         self.watches.insert(key, watch);
     }
@@ -304,8 +305,8 @@ impl WatchTable {
         watch.user.watches.update(|watches| watches - 1);
         watch
             .user
-            .renewal_rate
-            .update(|sum| sum - watch.renewal_rate());
+            .weighted_renewals_per_1000_s
+            .update(|sum| sum - watch.weighted_renewals_per_1000_s());
         let (lock, token, client) = key.clone();
         if let Some(holds) = self.by_client.get_mut(&client) {
             holds.remove(&(lock, token));
@@ -323,7 +324,7 @@ impl WatchTable {
 
     /// Returns one watch that is due at `now`. Removes the watch if it has ended. Otherwise caps its TTL at `max_ttl`,
     /// and schedules its next renewal.
-    pub fn take_due(
+    pub fn advance_next_due(
         &mut self,
         now: MonotonicMillis,
         max_ttl: MaxTtl,
@@ -347,12 +348,12 @@ impl WatchTable {
             return Some((key.0, watch, end));
         }
         self.by_renewal_time.remove(&(watch.renew_at, key.clone()));
-        let before = watch.renewal_rate();
+        let before = watch.weighted_renewals_per_1000_s();
         watch.ttl = max_ttl.clamp(watch.ttl);
         watch
             .user
-            .renewal_rate
-            .update(|sum| sum + watch.renewal_rate() - before);
+            .weighted_renewals_per_1000_s
+            .update(|sum| sum + watch.weighted_renewals_per_1000_s() - before);
         let as_due = watch.clone();
         watch.renew_at = next_renewal_time(watch.ttl, now);
         watch.is_retrying_renewal = false;

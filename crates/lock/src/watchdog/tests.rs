@@ -3,7 +3,7 @@
 use super::*;
 use crate::record::Owner;
 use crate::refusal::Refusal;
-use crate::rules::{Hold, Share, Shares};
+use crate::rules::{ExclusiveHold, Share, SharedLockView};
 use crate::users::Users;
 use proptest::prelude::*;
 
@@ -43,8 +43,8 @@ fn table(max_hold_ms: u64) -> WatchTable {
     }
 }
 
-fn hold(owner: &[u8], token: u64, deadline: Option<i64>) -> Hold<'_> {
-    let mut hold = Hold::of_string(owner, deadline.map(Deadline));
+fn hold(owner: &[u8], token: u64, deadline: Option<i64>) -> ExclusiveHold<'_> {
+    let mut hold = ExclusiveHold::of_string(owner, deadline.map(Deadline));
     hold.layout = crate::rules::Layout::Module {
         token: Token::new(token).expect("in range"),
         request: None,
@@ -56,7 +56,7 @@ fn hold(owner: &[u8], token: u64, deadline: Option<i64>) -> Hold<'_> {
 fn renew_extends_a_hold_only_if_owner_and_token_match() {
     let watch = watch(30);
     let now = UnixMillis(100);
-    let outcome = |hold: Option<Hold<'_>>| {
+    let outcome = |hold: Option<ExclusiveHold<'_>>| {
         watch.renewed_deadline(&hold.map_or(LockState::Free, LockState::Exclusive), now)
     };
     assert_eq!(
@@ -69,7 +69,7 @@ fn renew_extends_a_hold_only_if_owner_and_token_match() {
     assert_eq!(outcome(Some(hold(b"o", 2, Some(110)))), Err(HoldLost));
     assert_eq!(outcome(Some(hold(b"p", 1, Some(110)))), Err(HoldLost));
     assert_eq!(
-        outcome(Some(Hold::of_string(b"o", Some(Deadline(110))))),
+        outcome(Some(ExclusiveHold::of_string(b"o", Some(Deadline(110))))),
         Err(HoldLost)
     );
     assert_eq!(outcome(None), Err(HoldLost));
@@ -79,7 +79,7 @@ fn renew_extends_a_hold_only_if_owner_and_token_match() {
 fn renew_extends_a_share_only_if_the_token_matches() {
     let watch = watch(30);
     let outcome = |token: u64, deadline: i64| {
-        let state = LockState::Shared(Shares {
+        let state = LockState::Shared(SharedLockView {
             own_share: Some(Share {
                 permits: Permits::ONE,
                 token: Token::new(token),
@@ -104,11 +104,11 @@ fn watch_ends_after_max_hold_ms() {
     table.start(lock(1), ClientId(1), watch(30), MonotonicMillis(0));
     let mut at = |now| {
         let due = table
-            .take_due(MonotonicMillis(now), MaxTtl::default())
+            .advance_next_due(MonotonicMillis(now), MaxTtl::default())
             .map(|(_, _, due)| due);
         assert!(
             table
-                .take_due(MonotonicMillis(now), MaxTtl::default())
+                .advance_next_due(MonotonicMillis(now), MaxTtl::default())
                 .is_none()
         );
         due
@@ -183,13 +183,16 @@ fn renewal_limit_admits_500_leases_with_1000_permits_each_and_is_freed_on_discon
     assert!(check(&table, None).is_err());
     assert_eq!(check(&table, Token::new(7)), Ok(()));
 
-    let before = user.renewal_rate.get();
+    let before = user.weighted_renewals_per_1000_s.get();
     let mut max_ttl = MaxTtl::default();
     max_ttl.set(1_500, MonotonicMillis(0));
-    while table.take_due(MonotonicMillis(1_000), max_ttl).is_some() {}
-    assert_eq!(user.renewal_rate.get(), 2 * before);
+    while table
+        .advance_next_due(MonotonicMillis(1_000), max_ttl)
+        .is_some()
+    {}
+    assert_eq!(user.weighted_renewals_per_1000_s.get(), 2 * before);
     table.stop_for_client(client, 500);
-    assert_eq!(user.renewal_rate.get(), 0);
+    assert_eq!(user.weighted_renewals_per_1000_s.get(), 0);
 }
 
 #[test]
@@ -242,11 +245,11 @@ fn a_shorter_lease_is_renewed_sooner() {
     assert_eq!(table.next_due(), Some(MonotonicMillis(150)));
     table.on_lease_changed(lock(1).as_lock(), token(), 9_000, MonotonicMillis(50));
     assert_eq!(table.next_due(), Some(MonotonicMillis(150)));
-    let due = table.take_due(MonotonicMillis(150), MaxTtl::default());
+    let due = table.advance_next_due(MonotonicMillis(150), MaxTtl::default());
     assert_eq!(due.map(|(found, ..)| found), Some(lock(1)));
     assert!(
         table
-            .take_due(MonotonicMillis(150), MaxTtl::default())
+            .advance_next_due(MonotonicMillis(150), MaxTtl::default())
             .is_none()
     );
 }
@@ -288,7 +291,7 @@ proptest! {
                 _ => now += ttl.unsigned_abs(),
             }
             let mut taken: Vec<u8> = Vec::new();
-            while let Some((lock, ..)) = table.take_due(MonotonicMillis(now), MaxTtl::default()) {
+            while let Some((lock, ..)) = table.advance_next_due(MonotonicMillis(now), MaxTtl::default()) {
                 taken.push(lock.key[0]);
             }
             let mut expected = Vec::new();

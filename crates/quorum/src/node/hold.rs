@@ -159,7 +159,7 @@ impl Holder<'_> {
         };
         let own = state
             .hold_of(self.owner)
-            .filter(|own| own.matches_token(self.token))?;
+            .filter(|own| own.matches_token_if_given(self.token))?;
         let attempt = request.and_then(Attempt::of_request)?;
         Some((own.token?, attempt, own.deadline))
     }

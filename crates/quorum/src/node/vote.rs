@@ -8,7 +8,8 @@ use lock::lease::{Deadline, Ttl};
 use lock::permits::Permits;
 use lock::record::{Owner, Record, RequestId};
 use lock::rules::{
-    Acquire, GrantWrite, Layout, LockState, Mode, RecordWrite, grant_with_token, lease_deadline,
+    Acquire, GrantWrite, Layout, LockState, Mode, RecordWrite, grant_write_with_token,
+    lease_deadline,
 };
 use lock::time::{MonotonicMillis, UnixMicros};
 
@@ -44,7 +45,7 @@ impl<'a> Ballot<'a> {
             } else {
                 Mode::Exclusive { reentrant: false }
             },
-            earlier_token: None,
+            replayed_token: None,
         }
     }
 
@@ -164,7 +165,10 @@ impl Memory {
             self.refuse(found, ballot, waiter);
             return Voted::Refused;
         } else if let Some(token) = fence.mint_for_vote(found.lock, token, now) {
-            Voted::Granted(token, grant_with_token(token, &ballot.as_acquire(), now))
+            Voted::Granted(
+                token,
+                grant_write_with_token(token, &ballot.as_acquire(), now),
+            )
         } else {
             return Voted::NoTokenLeft;
         };
@@ -243,7 +247,7 @@ impl Memory {
         fence.record_vote(found.lock, token, now.wall);
         Voted::Granted(
             token,
-            grant_with_token(token, &ballot.as_acquire(), now.wall),
+            grant_write_with_token(token, &ballot.as_acquire(), now.wall),
         )
     }
 

@@ -4,7 +4,7 @@ use lock::fence::Token;
 use lock::lease::Deadline;
 use lock::permits::Permits;
 use lock::record::RequestId;
-use lock::rules::{GrantWrite, Hold, LockState, Share, Shares, StateAfterRelease};
+use lock::rules::{ExclusiveHold, GrantWrite, LockState, Share, SharedLockView, StateAfterRelease};
 use lock::share::MAX_DEADLINE;
 use lock::time::UnixMillis;
 use std::collections::BTreeMap;
@@ -24,9 +24,9 @@ impl Key {
         match self {
             Self::None => LockState::Free,
             Self::Record(value, deadline) => {
-                LockState::Exclusive(Hold::of_string(value, *deadline))
+                LockState::Exclusive(ExclusiveHold::of_string(value, *deadline))
             }
-            Self::Set(shares) => LockState::Shared(Shares {
+            Self::Set(shares) => LockState::Shared(SharedLockView {
                 own_share: shares.get(&owner).map(|(token, id, deadline)| Share {
                     permits: Permits::ONE,
                     token: Some(*token),

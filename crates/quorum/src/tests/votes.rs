@@ -9,7 +9,7 @@ use lock::lease::{Deadline, Ttl};
 use lock::name::Lock;
 use lock::permits::Permits;
 use lock::record::{Owner, Record, RequestId};
-use lock::rules::{GrantWrite, Hold, LockState, Requester, StateAfterRelease};
+use lock::rules::{ExclusiveHold, GrantWrite, LockState, Requester, StateAfterRelease};
 use lock::time::{MonotonicMicros, MonotonicMillis, Now, UnixMicros, UnixMillis};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -403,7 +403,7 @@ fn node_messages_do_not_change_a_hold_that_their_attempt_did_not_create() {
         b"q:0000000000000007".to_vec(),
     ] {
         let is_attempt = value.ends_with(b"8:o");
-        let state = LockState::Exclusive(Hold::of_string(&value, None));
+        let state = LockState::Exclusive(ExclusiveHold::of_string(&value, None));
         let found = found(&state, NOW);
         let voted = node.vote(&found, &ballot, token(9), None, &mut fence);
         assert_eq!(voted, Voted::Refused);
@@ -424,7 +424,7 @@ fn changing_the_token_keeps_the_reentry_count_and_undoing_the_vote_frees_the_loc
     let (mut node, mut fence) = (Node::default(), TokenGenerator::default());
     let ballot = ballot(false);
     let value = record(Some(ID), 3);
-    let state = LockState::Exclusive(Hold::of_string(&value, Some(Deadline(1_005))));
+    let state = LockState::Exclusive(ExclusiveHold::of_string(&value, Some(Deadline(1_005))));
     let found = found(&state, NOW);
     let settled = node.settle(&found, &ballot, (token(5), token(4)), &mut fence);
     let Voted::Settled(to, GrantWrite::Record(put)) = settled else {
@@ -460,7 +460,7 @@ fn repeated_vote_and_renewal_add_no_expiry_to_a_lock_without_a_ttl() {
     let (mut node, mut fence) = (Node::default(), TokenGenerator::default());
     let ballot = ballot(false);
     let value = record(Some(ID), 1);
-    let state = LockState::Exclusive(Hold::of_string(&value, None));
+    let state = LockState::Exclusive(ExclusiveHold::of_string(&value, None));
     let found = found(&state, NOW);
     let voted = node.vote(&found, &ballot, token(9), None, &mut fence);
     assert_eq!(voted, Voted::Kept(token(5), None));

@@ -15,7 +15,7 @@ use crate::permits::Permits;
 use crate::queue::{Client, WaitLimits};
 use crate::record::{Owner, RequestId};
 use crate::refusal::Refusal;
-use crate::rules::{Acquire, HoldUpdate, Mode};
+use crate::rules::{Acquire, Mode, ReleaseOrRenewResult};
 use crate::time::{MonotonicMicros, Now, UnixMicros};
 use crate::watchdog::ClientId;
 use proptest::prelude::*;
@@ -34,7 +34,7 @@ const LIMITS: WaitLimits = WaitLimits {
     total: 9,
     per_lock: 5,
     per_user: 100,
-    per_client: 100,
+    kept_places_per_client: 100,
     blocked: 100,
 };
 
@@ -315,7 +315,7 @@ impl Server {
                     .as_ref()
                     .map(|id| RequestId::new(id).expect("in range")),
                 mode: params.mode,
-                earlier_token: None,
+                replayed_token: None,
             },
             wait: match params.wait_kind {
                 WaitKind::No => Wait::No,
@@ -359,7 +359,7 @@ impl Server {
         }
     }
 
-    fn release(&mut self, lock: u8, name: &str, now: Now) -> HoldUpdate {
+    fn release(&mut self, lock: u8, name: &str, now: Now) -> ReleaseOrRenewResult {
         let lock = Lock {
             db: 0,
             key: &[lock],
@@ -969,7 +969,10 @@ impl Pair {
                         }
                     }
                     self.model.settle(lock);
-                    prop_assert_eq!(self.server.release(lock, name, now), HoldUpdate::Applied);
+                    prop_assert_eq!(
+                        self.server.release(lock, name, now),
+                        ReleaseOrRenewResult::Applied
+                    );
                 }
             }
             Op::Renew(lock, index, ttl) => {
@@ -998,7 +1001,7 @@ impl Pair {
                         ..
                     } = &mut self.server;
                     let renewed = engine.renew(keys, lock, &lease, now, &TestCaller { id, inbox });
-                    prop_assert_eq!(renewed, Ok(HoldUpdate::Applied));
+                    prop_assert_eq!(renewed, Ok(ReleaseOrRenewResult::Applied));
                 }
             }
             Op::Delete(lock) => {
@@ -1109,7 +1112,7 @@ impl Pair {
                 db: 0,
                 key: &[lock],
             };
-            let queue = self.server.engine.waits.queue_of(name);
+            let queue = self.server.engine.waits.waiters_for(name);
             let queue: Vec<u64> = queue.map(|waiter| waiter.client_id.0).collect();
             let expected = self.model.queue(lock).map(|waiter| waiter.id.into());
             prop_assert_eq!(&queue, &expected.collect::<Vec<u64>>());
@@ -1126,12 +1129,15 @@ impl Pair {
                     db: 0,
                     key: &[lock],
                 };
-                let state = self
-                    .server
-                    .keys
-                    .state(lock, requester, now.wall.as_millis());
+                let state =
+                    self.server
+                        .keys
+                        .prune_and_read_state(lock, requester, now.wall.as_millis());
                 let lease = state.ok().and_then(|state| {
-                    Some((state.hold_of(owner(name))?.deadline, state.own_permits()))
+                    Some((
+                        state.hold_of(owner(name))?.deadline,
+                        state.own_permits_or_one(),
+                    ))
                 });
                 let holder = holders.iter().find(|holder| holder.owner == name);
                 let expected = holder.map(|holder| (Some(Deadline(holder.until)), holder.permits));

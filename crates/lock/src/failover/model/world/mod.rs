@@ -1,14 +1,14 @@
 //! Simulates one lock on servers that replicate as Redis does, using the real `FailoverState`, `QuietTime` and
 //! `TokenGenerator`.
 //!
-//! The failover rules rely on the assumptions in `docs/reference/guarantees.md`. A comment with "Assumption:" marks code that
-//! keeps the simulation within those assumptions.
+//! The failover rules rely on the assumptions in `docs/reference/guarantees.md`. A comment with "Assumption:" marks
+//! code that keeps the simulation within those assumptions.
 
 mod roles;
 
 use crate::failover::{
-    FailoverState, FailoverTiming, MAX_CLOCK_OFFSET_MS, Proof, ReplicationId, ReplicationPosition,
-    ReplicationState, may_start_quiet_countdown,
+    EarliestGrantSettings, FailoverState, MAX_CLOCK_OFFSET_MS, Proof, ReplicationId,
+    ReplicationPosition, ReplicationState, may_start_quiet_countdown,
 };
 use crate::fence::{Token, TokenGenerator};
 use crate::quiet::{QuietTime, STALL_US};
@@ -355,8 +355,8 @@ impl World {
         }
     }
 
-    fn timing(&self) -> FailoverTiming {
-        FailoverTiming {
+    fn timing(&self) -> EarliestGrantSettings {
+        EarliestGrantSettings {
             quiet_ms: TTL + LAG,
             max_replica_lag_ms: LAG,
             needed_replicas: self.layout.servers as u64 / 2,
@@ -370,7 +370,7 @@ impl World {
         let seen = ReplicationState {
             position: server.data.position(),
             acknowledged_offsets: server.acks.iter().flatten().map(|ack| ack.offset).collect(),
-            needed_replicas: self.layout.servers / 2,
+            min_replicas_to_write: self.layout.servers / 2,
             is_min_replicas_met: server.has_majority,
             is_in_cluster: self.layout.is_cluster,
         };
@@ -384,7 +384,7 @@ impl World {
             offsets.sort_unstable();
             server.last_contact = Some(Ack {
                 time: self.time,
-                offset: offsets[offsets.len() - seen.needed_replicas],
+                offset: offsets[offsets.len() - seen.min_replicas_to_write],
             });
         }
         if server.has_majority {

@@ -25,7 +25,7 @@ impl World {
         server.follows = None;
         server.inherited = server.data;
         server.data.history = self.histories;
-        server.failover.isolation.begin_as_primary();
+        server.failover.isolation.reset_assuming_unseen_servers();
         if self.layout.unprotected != Some(at) {
             server.quiet.begin_with_pending_countdown(TTL + LAG);
         }

@@ -101,7 +101,7 @@ fn release_of_many_locks_hands_them_over_in_batches() {
         let locks: Vec<Lock<'_>> = keys.iter().map(|key| Lock { db: 0, key }).collect();
         let (engine, keys) = (&mut server.engine, &mut server.keys);
         let done = engine.release_all(keys, &locks, owner("a"), at(1));
-        assert_eq!(done, Ok(vec![HoldUpdate::Applied; locks.len()]));
+        assert_eq!(done, Ok(vec![ReleaseOrRenewResult::Applied; locks.len()]));
         assert_eq!(server.told().len(), SLICE);
         server.run(at(1));
         assert_eq!(server.told().len(), locks.len() * readers - SLICE);
@@ -119,7 +119,7 @@ fn waiters_for_1000_permits_each_are_granted_in_separate_batches() {
         let large = of_a_million(owner, 1_000, WaitKind::Block(None));
         assert_eq!(server.ask(id, &large, at(0)), Reply::Waits);
     }
-    assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+    assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied);
     assert_eq!(server.told(), [Delivered::Granted(1)]);
     server.run(at(1));
     assert_eq!(server.told(), [2, 3].map(Delivered::Granted));
@@ -149,7 +149,7 @@ fn many_waiting_readers_are_granted_in_batches_and_in_order() {
         };
         assert_eq!(server.ask(id, &params, at(0)), Reply::Waits);
     }
-    assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+    assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied);
     let first = server.told();
     assert!(!first.is_empty() && first.len() <= SLICE);
     server.run(at(1));

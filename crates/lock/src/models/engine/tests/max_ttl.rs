@@ -110,7 +110,7 @@ fn hand_over_leaves_out_a_reentry_or_retry_over_max_ttl() {
         assert_eq!(server.ask(1, &with_ttl(9, &long), at(0)), Reply::Waits);
         assert_eq!(server.ask(2, &long, at(0)), Reply::Waits);
         lower_max_ttl(&mut server);
-        assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+        assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied);
         assert_eq!(server.told(), [Delivered::Granted(1)], "{long:?}");
         assert_eq!(server.lease_end(), Some(10), "{long:?}");
     }
@@ -129,7 +129,7 @@ fn lease_of_an_unclaimed_or_undelivered_grant_is_capped_at_max_ttl() {
         server.hold(&params("a", WaitKind::No), at(0));
         lower_max_ttl(&mut server);
         assert_eq!(server.ask(1, &queued, at(0)), reply);
-        assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+        assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied);
         for lost in mem::take(&mut server.inbox.borrow_mut().grants) {
             assert!(server.engine.on_grant_reply_freed(lost, || true));
         }
@@ -182,7 +182,7 @@ fn unclaimed_reentry_extends_a_handed_over_lease_to_at_most_max_ttl() {
         lower_max_ttl(&mut server);
         assert_eq!(server.ask(1, &first, at(0)), Reply::Waits);
         assert_eq!(server.ask(2, &reentry, at(0)), Reply::Queued);
-        assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+        assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied);
         assert_eq!(server.lease_end(), Some(10), "{first:?}");
     }
 }
@@ -202,12 +202,15 @@ fn queued_request_gets_its_position_back_if_its_capped_lease_expired() {
     assert_eq!(server.ask(1, &queued, at(0)), Reply::Queued);
     assert_eq!(server.ask(2, &blocked("c"), at(0)), Reply::Waits);
     assert_eq!(server.ask(3, &blocked("d"), at(0)), Reply::Waits);
-    assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+    assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied);
     server.keys.expire(at(11).wall.as_millis());
     server.run(at(11));
     assert_eq!(server.ask(4, &queued, at(12)), Reply::Queued);
     server.told();
-    assert_eq!(server.release(0, "c", at(13)), HoldUpdate::Applied);
+    assert_eq!(
+        server.release(0, "c", at(13)),
+        ReleaseOrRenewResult::Applied
+    );
     assert_eq!(server.told(), [Delivered::Granted(4)]);
 }
 
@@ -233,7 +236,7 @@ fn waiter_is_refused_if_max_ttl_was_lowered_below_its_ttl() {
     let waiting = params("b", WaitKind::Block(None));
     assert_eq!(server.ask(2, &waiting, at(0)), Reply::Waits);
     server.engine.max_ttl.set(9, MonotonicMillis(0));
-    assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+    assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied);
     assert_eq!(server.told(), []);
     assert_eq!(server.inbox.borrow().refused, [(2, Refusal::TtlOverMax(9))]);
     assert!(server.keys.keys.is_empty());

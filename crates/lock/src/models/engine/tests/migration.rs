@@ -46,7 +46,7 @@ fn multi_key_waiter_is_not_granted_if_its_other_lock_has_migrated() {
     server.hold(&params("a", WaitKind::No), at(0));
     assert_eq!(server.ask(1, &waiter, at(0)), Reply::Waits);
     server.keys.redirections.insert(vec![1], ask());
-    assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+    assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied);
     assert_eq!(server.inbox.borrow().refused, [(1, Refusal::TryAgain)]);
     assert!(server.keys.keys.is_empty());
 }

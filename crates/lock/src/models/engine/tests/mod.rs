@@ -40,7 +40,7 @@ fn roomy() -> Server {
         total: 1_000,
         per_lock: 1_000,
         per_user: 1_000,
-        per_client: 1_000,
+        kept_places_per_client: 1_000,
         blocked: 1_000,
     };
     server
@@ -119,7 +119,7 @@ impl Server {
             [lock] => vec![engine.renew(keys, *lock, &lease, now, &caller)?],
             locks => engine.renew_all(keys, locks, &lease, now, &caller)?,
         };
-        assert_eq!(results, vec![HoldUpdate::Applied; locks.len()]);
+        assert_eq!(results, vec![ReleaseOrRenewResult::Applied; locks.len()]);
         Ok(())
     }
 

@@ -120,7 +120,7 @@ fn reader_does_not_join_a_shared_lock_during_any_pause() {
         assert!(outcome.is_err(), "{pause:?}: {outcome:?}");
         assert_eq!(
             server.release(0, "b", at(1)),
-            HoldUpdate::NotYours,
+            ReleaseOrRenewResult::NotYours,
             "{pause:?}"
         );
     }
@@ -129,7 +129,7 @@ fn reader_does_not_join_a_shared_lock_during_any_pause() {
 #[test]
 fn freed_lock_is_not_handed_over_during_any_pause() {
     let ways_to_free: [fn(&mut Server); 3] = [
-        |server| assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied),
+        |server| assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied),
         |server| server.keys.expire(at(11).wall.as_millis()),
         |server| server.keys.delete(Lock { db: 0, key: &[0] }),
     ];
@@ -168,7 +168,7 @@ fn released_permit_is_not_handed_over_during_any_pause() {
         server.hold(&one_of_two("b"), at(0));
         assert_eq!(server.ask(1, &one_of_two("c"), at(0)), Reply::Waits);
         pause.begin(&mut server);
-        assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+        assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied);
         assert_timer_grants_nothing(&mut server, at(1), &format!("{pause:?}"));
         pause.end(&mut server, at(2));
         assert_eq!(server.told(), [Delivered::Granted(1)], "{pause:?}");
@@ -236,7 +236,7 @@ fn queued_request_does_not_claim_its_grant_during_any_pause() {
         let mut server = Server::default();
         server.hold(&params("a", WaitKind::No), at(0));
         assert_eq!(server.ask(1, &queued, at(0)), Reply::Queued);
-        assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+        assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied);
         pause.begin(&mut server);
         let claim = server.acquire(1, &queued, None, at(2));
         let expected = match pause {
@@ -296,12 +296,12 @@ fn reentry_with_the_token_of_an_ended_hold_gets_nothing_during_a_quiet_time() {
     };
     let mut server = Server::default();
     let ended = server.hold(&request, at(0));
-    assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+    assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied);
     server.hold(&request, at(1));
     Pause::Countdown.begin(&mut server);
     let reenter = |server: &mut Server| server.acquire(1, &request, Some(ended), at(2));
     assert_eq!(reenter(&mut server), Ok(AcquireOutcome::Busy));
-    assert_eq!(server.release(0, "a", at(2)), HoldUpdate::Applied);
+    assert_eq!(server.release(0, "a", at(2)), ReleaseOrRenewResult::Applied);
     assert_eq!(reenter(&mut server), Ok(AcquireOutcome::Busy));
     assert!(server.keys.keys.is_empty());
 }
@@ -345,7 +345,7 @@ fn waiters_are_granted_in_order_when_a_quiet_time_ends() {
         let params = params(owner, WaitKind::Block(None));
         assert_eq!(server.ask(id, &params, at(1)), Reply::Waits);
     }
-    assert_eq!(server.release(0, "a", at(2)), HoldUpdate::Applied);
+    assert_eq!(server.release(0, "a", at(2)), ReleaseOrRenewResult::Applied);
     let other = Params {
         locks: vec![1],
         ..params("b", WaitKind::No)
@@ -356,7 +356,10 @@ fn waiters_are_granted_in_order_when_a_quiet_time_ends() {
     assert_eq!(server.next_due(at(99)), Some(1_000));
     server.run(at(100));
     assert_eq!(server.told(), [Delivered::Granted(3)]);
-    assert_eq!(server.release(0, "c", at(101)), HoldUpdate::Applied);
+    assert_eq!(
+        server.release(0, "c", at(101)),
+        ReleaseOrRenewResult::Applied
+    );
     assert_eq!(server.told(), [Delivered::Granted(4)]);
     assert_eq!(server.ask(6, &other, at(101)), Reply::Granted);
 }
@@ -371,7 +374,10 @@ fn waiters_are_granted_when_the_pause_after_a_stall_ends() {
     );
     let waiting = params("b", WaitKind::Block(None));
     assert_eq!(server.ask(2, &waiting, at(0)), Reply::Waits);
-    assert_eq!(server.release(0, "a", at(3_000)), HoldUpdate::Applied);
+    assert_eq!(
+        server.release(0, "a", at(3_000)),
+        ReleaseOrRenewResult::Applied
+    );
     server.run(at(3_000));
     server.engine.quiet.heartbeat(true, at(3_000));
     assert_eq!(server.told(), []);

@@ -11,7 +11,7 @@ fn with_id(id: u8, wait_kind: WaitKind) -> Params {
 }
 
 /// Releases lock 0 of the owner "b" with `TOKEN`, and with `REQID` if `id` is given.
-fn release(server: &mut Server, token: Token, id: Option<&[u8]>) -> HoldUpdate {
+fn release(server: &mut Server, token: Token, id: Option<&[u8]>) -> ReleaseOrRenewResult {
     let (lock, keys) = (Lock { db: 0, key: &[0] }, &mut server.keys);
     let id = id.map(|id| RequestId::new(id).expect("in range"));
     let result = (server.engine).release(keys, lock, owner("b"), Some(token), id, at(1));
@@ -24,9 +24,15 @@ fn retry_of_an_acquire_gets_its_grant_until_the_last_hold_is_released() {
     let mut server = Server::default();
     let token = server.hold(&first, at(0));
     server.hold(&with_id(2, WaitKind::No), at(0));
-    assert_eq!(release(&mut server, token, None), HoldUpdate::Applied);
+    assert_eq!(
+        release(&mut server, token, None),
+        ReleaseOrRenewResult::Applied
+    );
     assert_eq!(server.hold(&first, at(1)), token);
-    assert_eq!(release(&mut server, token, None), HoldUpdate::Applied);
+    assert_eq!(
+        release(&mut server, token, None),
+        ReleaseOrRenewResult::Applied
+    );
     assert_eq!(server.ask(1, &first, at(1)), Reply::Ended);
     assert_eq!(server.lease_end(), None);
 }
@@ -46,12 +52,15 @@ fn deferred_request_leaves_the_queue_if_its_retry_is_granted_before_the_timer_ru
 #[test]
 fn release_with_a_token_succeeds_again_unless_the_first_one_had_a_request_id() {
     for (id, expected) in [
-        (None, HoldUpdate::Applied),
-        (Some(&b"forced"[..]), HoldUpdate::NoLock),
+        (None, ReleaseOrRenewResult::Applied),
+        (Some(&b"forced"[..]), ReleaseOrRenewResult::NoLock),
     ] {
         let mut server = Server::default();
         let token = server.hold(&params("b", WaitKind::No), at(0));
-        assert_eq!(release(&mut server, token, id), HoldUpdate::Applied);
+        assert_eq!(
+            release(&mut server, token, id),
+            ReleaseOrRenewResult::Applied
+        );
         assert_eq!(release(&mut server, token, None), expected);
     }
 }
@@ -73,9 +82,10 @@ fn hand_over_adds_a_hold_for_each_reentry_and_none_for_a_duplicate() {
             };
             assert_eq!(server.ask(connection, &waiter, at(0)), Reply::Waits);
         }
-        assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+        assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied);
         assert_eq!(server.told(), [1, 2, 3].map(Delivered::Granted));
-        let releases = (0..5).filter(|_| server.release(0, "b", at(1)) == HoldUpdate::Applied);
+        let releases =
+            (0..5).filter(|_| server.release(0, "b", at(1)) == ReleaseOrRenewResult::Applied);
         assert_eq!(releases.count(), holds, "{ids:?}");
     }
 }
@@ -101,7 +111,7 @@ fn hand_over_of_a_share_leaves_out_the_owners_other_requests() {
             Reply::Waits
         );
         assert_eq!(server.ask(2, &second, at(0)), Reply::Waits);
-        assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+        assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied);
         assert_eq!(server.told(), [Delivered::Granted(1)], "{second:?}");
     }
 }
@@ -116,7 +126,7 @@ fn full_server_refuses_new_requests_but_lets_a_queued_one_wait_and_claim() {
     let new = server.acquire(2, &with_id(2, WaitKind::Keep(50, None)), None, at(1));
     assert_eq!(new, Err(Refusal::OutOfMemory));
     assert_eq!(server.ask(1, &queued, at(1)), Reply::Queued);
-    assert_eq!(server.release(0, "a", at(2)), HoldUpdate::Applied);
+    assert_eq!(server.release(0, "a", at(2)), ReleaseOrRenewResult::Applied);
     server.hold(&queued, at(3));
     assert_eq!(server.lease_end(), Some(13));
 }
@@ -129,7 +139,7 @@ fn full_server_replies_busy_to_queue_0_only_if_the_lock_is_held() {
     server.hold(&params("a", WaitKind::No), at(0));
     server.keys.is_out_of_memory = true;
     assert_eq!(server.ask(1, &leaving, at(0)), Reply::Busy);
-    assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+    assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied);
     let of_free_lock = server.acquire(1, &with_id(2, WaitKind::GiveUp), None, at(1));
     assert_eq!(of_free_lock, Err(Refusal::OutOfMemory));
 }

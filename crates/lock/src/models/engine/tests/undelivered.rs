@@ -13,7 +13,7 @@ fn undelivered_grant_goes_to_the_next_waiter() {
         let params = params(owner, WaitKind::Block(None));
         assert_eq!(server.ask(id, &params, at(0)), Reply::Waits);
     }
-    assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+    assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied);
     let grant = server.inbox.borrow_mut().grants.pop().expect("a grant");
     assert!(server.engine.on_grant_reply_freed(grant, || true));
     server.run(at(1));
@@ -21,8 +21,11 @@ fn undelivered_grant_goes_to_the_next_waiter() {
         server.told(),
         [Delivered::Granted(2), Delivered::Granted(3)]
     );
-    assert_eq!(server.release(0, "b", at(1)), HoldUpdate::NotYours);
-    assert_eq!(server.release(0, "c", at(1)), HoldUpdate::Applied);
+    assert_eq!(
+        server.release(0, "b", at(1)),
+        ReleaseOrRenewResult::NotYours
+    );
+    assert_eq!(server.release(0, "c", at(1)), ReleaseOrRenewResult::Applied);
     assert!(server.keys.keys.is_empty());
 }
 
@@ -48,7 +51,7 @@ fn undelivered_grant_does_not_shorten_the_lease_of_a_reentry() {
     assert_eq!(server.ask(2, &lost, at(0)), Reply::Waits);
     let told = reentrant(None, 100, WaitKind::Block(None));
     assert_eq!(server.ask(3, &told, at(0)), Reply::Waits);
-    assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+    assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied);
     assert_eq!(
         server.told(),
         [Delivered::Granted(2), Delivered::Granted(3)]
@@ -86,7 +89,7 @@ fn undelivered_grant_is_kept_once_a_retry_has_received_it() {
     for (id, reader) in (1..).zip(&readers) {
         assert_eq!(server.ask(id, reader, at(0)), Reply::Waits);
     }
-    assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+    assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied);
     assert!(server.engine.run_timers(&mut server.keys, at(1)));
     let grants = mem::take(&mut server.inbox.borrow_mut().grants);
     assert_eq!(grants.len(), readers.len());
@@ -95,8 +98,11 @@ fn undelivered_grant_is_kept_once_a_retry_has_received_it() {
     }
     assert_eq!(server.ask(50, &readers[0], at(1)), Reply::Granted);
     server.run(at(1));
-    assert_eq!(server.release(0, "2", at(1)), HoldUpdate::NotYours);
-    assert_eq!(server.release(0, "1", at(1)), HoldUpdate::Applied);
+    assert_eq!(
+        server.release(0, "2", at(1)),
+        ReleaseOrRenewResult::NotYours
+    );
+    assert_eq!(server.release(0, "1", at(1)), ReleaseOrRenewResult::Applied);
 }
 
 /// The same request waits on two connections, and one of them closes before its reply.
@@ -117,7 +123,7 @@ fn grant_is_kept_if_one_of_two_duplicates_received_it() {
             server.hold(&params("a", WaitKind::No), at(0));
             assert_eq!(server.ask(1, &request, at(0)), Reply::Waits);
             assert_eq!(server.ask(2, &request, at(0)), Reply::Waits);
-            assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+            assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied);
             let grants = mem::take(&mut server.inbox.borrow_mut().grants);
             assert_eq!(grants.len(), 2, "{mode:?}");
             grants[received].mark_delivered();
@@ -127,7 +133,7 @@ fn grant_is_kept_if_one_of_two_duplicates_received_it() {
             server.run(at(1));
             assert_eq!(
                 server.release(0, "b", at(1)),
-                HoldUpdate::Applied,
+                ReleaseOrRenewResult::Applied,
                 "{mode:?}"
             );
             assert_eq!(server.lease_end(), None, "{mode:?}");
@@ -140,7 +146,7 @@ fn pending_grant(server: &mut Server) -> Grant {
     server.hold(&params("a", WaitKind::No), at(0));
     let waiter = params("b", WaitKind::Block(None));
     assert_eq!(server.ask(1, &waiter, at(0)), Reply::Waits);
-    assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+    assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied);
     server.inbox.borrow_mut().grants.remove(0)
 }
 

@@ -41,7 +41,7 @@ fn queued_request_expires_unless_refreshed() {
     // Owner "late" retries just as its 5 ms run out, so it moves to the end of the queue. Owner "gone" never
     // retries, and expires at 6 ms. So when the holder "a" releases, the lock goes to the third waiter, "c".
     assert_eq!(server.ask(5, &kept("late", 5), at(5)), Reply::Queued);
-    assert_eq!(server.release(0, "a", at(6)), HoldUpdate::Applied);
+    assert_eq!(server.release(0, "a", at(6)), ReleaseOrRenewResult::Applied);
     assert_eq!(server.ask(6, &kept("c", 50), at(6)), Reply::Granted);
 }
 
@@ -61,7 +61,7 @@ fn a_request_that_gives_up_leaves_the_queue() {
     assert_eq!(server.ask(2, &question, at(0)), Reply::Waits);
     assert_eq!(server.ask(3, &asked(WaitKind::GiveUp), at(1)), Reply::Busy);
     assert_eq!(server.told(), [Delivered::NotGranted(2)]);
-    assert_eq!(server.release(0, "a", at(2)), HoldUpdate::Applied);
+    assert_eq!(server.release(0, "a", at(2)), ReleaseOrRenewResult::Applied);
     assert!(server.keys.keys.is_empty());
 }
 
@@ -75,7 +75,7 @@ fn waiter_is_refused_after_losing_its_acl_permission() {
     let waiting = params("b", WaitKind::Block(None));
     assert_eq!(server.ask(2, &waiting, at(0)), Reply::Waits);
     server.keys.acl_denies_all = true;
-    assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+    assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied);
     assert_eq!(server.inbox.borrow().refused, [(2, Refusal::NotPermitted)]);
     assert!(server.keys.keys.is_empty());
 }
@@ -88,7 +88,7 @@ fn tokens_rise_over_a_restart_with_a_clock_that_was_set_back() {
         Reply::Granted
     );
     server.engine = Engine::default();
-    assert_eq!(server.release(0, "a", at(0)), HoldUpdate::Applied);
+    assert_eq!(server.release(0, "a", at(0)), ReleaseOrRenewResult::Applied);
     let next = server
         .engine
         .token_generator
@@ -175,7 +175,7 @@ fn owner_can_queue_at_most_100_requests_for_one_lock() {
         total: 1_000,
         per_lock: 1_000,
         per_user: 1_000,
-        per_client: 1_000,
+        kept_places_per_client: 1_000,
         blocked: 1_000,
     };
     assert_eq!(
@@ -204,7 +204,7 @@ fn server_out_of_memory_grants_a_waiter_one_permit_but_not_several() {
         assert_eq!(server.ask(id, &waiter, at(0)), Reply::Waits);
     }
     server.keys.is_out_of_memory = true;
-    assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+    assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied);
     assert_eq!(server.told(), [Delivered::Granted(2)]);
     assert_eq!(server.inbox.borrow().refused, [(1, Refusal::OutOfMemory)]);
 }

@@ -32,16 +32,24 @@ fn a_watched_lease_is_renewed_until_its_release() {
     // because it is for the same watch.
     for _ in 0..2 {
         let renewed = server.engine.renew(keys, lock, &lease, at(0), &caller);
-        assert_eq!(renewed, Ok(HoldUpdate::Applied));
+        assert_eq!(renewed, Ok(ReleaseOrRenewResult::Applied));
     }
     server.run(at(5));
     server.keys.expire(UnixMillis(1_000_012));
-    assert_eq!(server.release(0, "a", at(12)), HoldUpdate::Applied);
+    assert_eq!(
+        server.release(0, "a", at(12)),
+        ReleaseOrRenewResult::Applied
+    );
     assert!(server.engine.watches.is_empty());
 }
 
 /// Renews a lock of owner "a" with `WATCHDOG`, on connection `id`.
-fn watch(server: &mut Server, id: u32, lock: u8, ttl: i64) -> Result<HoldUpdate, Refusal> {
+fn watch(
+    server: &mut Server,
+    id: u32,
+    lock: u8,
+    ttl: i64,
+) -> Result<ReleaseOrRenewResult, Refusal> {
     let lease = RenewRequest {
         owner: owner("a"),
         ttl: Ttl::from_millis(ttl).expect("in range"),
@@ -78,11 +86,17 @@ fn watchdog_refuses_more_than_100_connections_for_one_hold() {
     );
     let lock = params("a", WaitKind::No).locks[0];
     for id in 0..100 {
-        assert_eq!(watch(&mut server, id, lock, 1_000), Ok(HoldUpdate::Applied));
+        assert_eq!(
+            watch(&mut server, id, lock, 1_000),
+            Ok(ReleaseOrRenewResult::Applied)
+        );
     }
     let more = watch(&mut server, 100, lock, 1_000);
     assert_eq!(more, Err(Refusal::TooManyWatchers));
-    assert_eq!(watch(&mut server, 99, lock, 1_000), Ok(HoldUpdate::Applied));
+    assert_eq!(
+        watch(&mut server, 99, lock, 1_000),
+        Ok(ReleaseOrRenewResult::Applied)
+    );
 }
 
 /// Cleaning up closed connections with many watches must not delay other renewals.
@@ -103,10 +117,16 @@ fn watchdog_renews_while_closed_connections_are_cleaned_up() {
         };
         assert_eq!(server.ask(0, &params, at(0)), Reply::Granted);
     }
-    assert_eq!(watch(&mut server, 0, 100, 30), Ok(HoldUpdate::Applied));
+    assert_eq!(
+        watch(&mut server, 0, 100, 30),
+        Ok(ReleaseOrRenewResult::Applied)
+    );
     for id in 1..10 {
         (0..100).for_each(|lock| {
-            assert_eq!(watch(&mut server, id, lock, 1_000), Ok(HoldUpdate::Applied));
+            assert_eq!(
+                watch(&mut server, id, lock, 1_000),
+                Ok(ReleaseOrRenewResult::Applied)
+            );
         });
         server
             .engine
@@ -174,7 +194,10 @@ fn hand_over_refuses_a_waiter_over_max_watches_per_user() {
         server.watches = false;
     }
     for lock in 0..3 {
-        assert_eq!(server.release(lock, "a", at(1)), HoldUpdate::Applied);
+        assert_eq!(
+            server.release(lock, "a", at(1)),
+            ReleaseOrRenewResult::Applied
+        );
     }
     assert_eq!(
         server.told(),
@@ -231,7 +254,7 @@ fn permits_granted_to_a_waiter_count_against_max_renewals_per_user() {
         };
         assert_eq!(server.ask(id, &large, at(0)), Reply::Waits);
     }
-    assert_eq!(server.release(0, "a", at(1)), HoldUpdate::Applied);
+    assert_eq!(server.release(0, "a", at(1)), ReleaseOrRenewResult::Applied);
     server.run(at(1));
     assert_eq!(server.told(), [Delivered::Granted(1)]);
     let refusal = Refusal::TooManyWatches("lock.max-renewals-per-user");
