@@ -44,23 +44,17 @@ impl<C: Client> Engine<C> {
             self.stats.refusals += 1;
             return Ok(AcquireOutcome::Busy);
         }
+        let unclaimed = &mut self.unclaimed_grants;
         let rank = match (request.wait, asked.request_id) {
-            (Wait::Queue { .. }, Some(id)) => {
-                self.unclaimed_grants.take_rank(lock, owner, id, monotonic)
-            }
+            (Wait::Queue { .. }, Some(id)) => unclaimed.take_rank(lock, owner, id, monotonic),
             _ => None,
         };
         // The queue is checked only to keep this request from overtaking waiters. An exclusively held lock cannot get a
         // new holder anyway, so skip the lookup in that case.
         let is_exclusive = matches!(state, LockState::Exclusive(_));
         let is_queued = !is_exclusive && self.waits.has_waiter_ahead(lock, rank);
-        let mut decision = rules::acquire(
-            &state,
-            &asked,
-            is_queued,
-            now.wall,
-            &mut self.token_generator,
-        );
+        let generator = &mut self.token_generator;
+        let mut decision = rules::acquire(&state, &asked, is_queued, now.wall, generator);
         if request.is_out_of_memory && (rank.is_none() || asked.mode.permits().are_several()) {
             decision = self.decide_when_out_of_memory(lock, request, decision)?;
         }
