@@ -19,6 +19,11 @@ SIMPLE = frozenset({"LOCK.ACQUIRE", "LOCK.RELEASE"})
 # without blocking.
 SHORT = 2048
 
+# The encodings of one argument, and of the two commands of a free lock.
+_WORD = b"$%d\r\n%b\r\n"
+_ACQUIRE = b"*6\r\n$12\r\nLOCK.ACQUIRE\r\n" + _WORD * 3 + b"$5\r\nREQID\r\n" + _WORD
+_RELEASE = b"*5\r\n$12\r\nLOCK.RELEASE\r\n" + _WORD * 2 + b"$5\r\nTOKEN\r\n" + _WORD
+
 
 def random_id() -> str:
     return os.urandom(16).hex()
@@ -44,19 +49,27 @@ def is_simple(command: Command) -> bool:
     return command[0] in SIMPLE and len(command[1]) + len(command[2]) <= SHORT  # type: ignore[arg-type]
 
 
-def pack(command: Command) -> bytes:
+def pack(command: tuple[Any, ...]) -> bytes:
     """Encodes a command for which `is_simple` holds.
 
     This is several times as fast as the libraries' encoders.
     """
+    if len(command) == 6 and command[0] == "LOCK.ACQUIRE" and command[4] == b"REQID":
+        _, key, owner, ttl_ms, _, request_id = command
+        ttl, last = b"%d" % ttl_ms, request_id.encode()
+        return _ACQUIRE % (len(key), key, len(owner), owner, len(ttl), ttl, len(last), last)
+    if len(command) == 5 and command[0] == "LOCK.RELEASE" and command[3] == b"TOKEN":
+        _, key, owner, _, token = command
+        last = b"%d" % token
+        return _RELEASE % (len(key), key, len(owner), owner, len(last), last)
     return b"*%d\r\n%b" % (len(command), b"".join(map(_pack_word, command)))
 
 
-# The cache pays off because a release repeats nearly all words of its acquisition.
+# The cache pays off because acquisitions repeat their options, and a waiter its whole request.
 @functools.lru_cache(512, typed=True)
 def _pack_word(word: bytes | str | int) -> bytes:
     data = word if isinstance(word, bytes) else str(word).encode()
-    return b"$%d\r\n%b\r\n" % (len(data), data)
+    return _WORD % (len(data), data)
 
 
 def quote(key: bytes) -> str:
