@@ -31,8 +31,13 @@ def may_change_keys(library: Library, client: Any) -> bool:
 
 def sends_unseen(library: Library, raw: Any) -> bool:
     """Whether a connection's I/O methods are the library's own, without hooks."""
-    methods = raw.pack_commands, raw.send_packed_command, raw.read_response
-    return _are_own(library, raw, methods)
+    pack, send, read = raw.pack_commands, raw.send_packed_command, raw.read_response
+    return (
+        type(pack) is type(send) is type(read) is MethodType
+        and pack.__self__ is send.__self__ is read.__self__ is raw
+        and type(pack.__func__) is type(send.__func__) is type(read.__func__) is FunctionType
+        and _are_own(library, pack.__func__, send.__func__, read.__func__)
+    )
 
 
 def _is_untouched(library: Library, client: Any) -> bool:
@@ -40,23 +45,24 @@ def _is_untouched(library: Library, client: Any) -> bool:
     if (pool := getattr(client, "connection_pool", None)) is None:
         return False
     execute = client.execute_command
+    inner: Any = getattr(client, "_execute_command", execute)
+    get: Any = getattr(pool, "get_connection", None)
     send = getattr(pool.connection_class, "send_command", None)
     return (
-        _are_own(library, client, (execute, getattr(client, "_execute_command", execute)))
-        and _are_own(library, pool, (getattr(pool, "get_connection", None),))
+        type(execute) is type(inner) is type(get) is MethodType
+        and execute.__self__ is inner.__self__ is client
+        and get.__self__ is pool
+        and type(execute.__func__) is type(inner.__func__) is type(get.__func__) is FunctionType
         and type(send) is FunctionType
-        and _package_of_function(send) == library.name
+        and _are_own(library, execute.__func__, inner.__func__, get.__func__, send)
     )
 
 
-def _are_own(library: Library, owner: object, methods: tuple[Any, ...]) -> bool:
-    for method in methods:
-        if type(method) is not MethodType or method.__self__ is not owner:
-            return False
-        function = method.__func__
-        if type(function) is not FunctionType or _package_of_function(function) != library.name:
-            return False
-    return True
+# The functions are the cache's key, so a patch that is installed later is noticed. Callers pass
+# only plain functions: another callable may be unhashable, or compare equal to what it wraps.
+@functools.lru_cache
+def _are_own(library: Library, *functions: FunctionType) -> bool:
+    return all(_package_of_function(function) == library.name for function in functions)
 
 
 def _method_of(kind: type, name: str) -> object:
