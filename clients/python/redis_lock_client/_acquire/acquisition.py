@@ -99,7 +99,8 @@ class Acquisition(ABC):
                 sent, granted_ms = renewal.sent, holder.renewed_ms(renewal.reply, holder.ttl_ms)
             if (renewal.failures or not renewal.has_reply) and not holder.is_quorum:
                 term.note_unanswered(holder.ttl_ms)
-        term.start_max_hold(self.session.runtime.now(), self._settings.most_ms)
+        if self._settings.most_ms:
+            term.start_max_hold(self.session.runtime.now(), self._settings.most_ms)
         term.start(sent, granted_ms)
         return (
             Lease(self.session, holder, token, term)

@@ -2,6 +2,7 @@
 
 import copy
 import dataclasses
+import math
 from collections.abc import Callable
 from datetime import timedelta
 from typing import ClassVar, TypeVar
@@ -83,19 +84,20 @@ class BaseLock:
         self._client = client
         self._waiters = waiters_of(client)
         self._settings = Settings(
-            key=check_name("key", key),
+            key=key if type(key) is str else check_name("key", key),
             owner=check_name("owner", owner) if owner else None,
             ttl_ms=ttl_ms,
             keep_ms=DEFAULT_KEEP_MS if keep is DEFAULT_KEEP else check_milliseconds("keep", keep),
-            wait=check_wait(wait),
+            wait=math.inf if wait is None else check_wait(wait),
             shared=shared is not False and check_flag("shared", shared),
-            limit=check_limit(limit),
+            limit=None if limit is None else check_limit(limit),
             renew=renew is True or check_flag("renew", renew),
             hold_ms=0 if hold_at_least == 0 else check_hold(hold_at_least, ttl_ms),
             reentrant=reentrant is not False and check_flag("reentrant", reentrant),
             is_default_ttl=ttl is DEFAULT_TTL,
-            failover_timeout=check_failover_timeout(failover_timeout),
         )
+        if failover_timeout is not None:
+            self._settings.failover_timeout = check_failover_timeout(failover_timeout)
         if permits != 1:
             self._settings.permits = check_permits(permits, self._settings.limit)
         if hold_at_most is not None:

@@ -122,7 +122,7 @@ class Entry:
         # the server would report a false deadlock if the same owner waited for it again.
         common_owner = None
         if scope and not settings.hold_ms:
-            owner = common_owner = scope.owner_for(session.encode(settings.key), settings)
+            owner = common_owner = scope.owner_for(session, settings)
         else:
             owner = Owner(settings.owner) if settings.owner else self._owner or Owner()
         if scope and settings.wait and scope.has_hidden_deadlock(session, owner, settings):

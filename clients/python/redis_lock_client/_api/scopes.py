@@ -43,8 +43,8 @@ class Scope:
     owner: Owner = field(default_factory=Owner)
     blocks: dict[bytes, list[Block]] = field(default_factory=dict)
 
-    def owner_for(self, key: bytes, settings: Settings) -> Owner:
-        if key in self.blocks and (same_lock := self._owners_of(key)):
+    def owner_for(self, session: Session, settings: Settings) -> Owner:
+        if self.blocks and (same_lock := self._owners_of(session.encode(settings.key))):
             owner, is_share, _ = same_lock[0]
             needed = settings.permits + sum(permits for _, _, permits in same_lock)
             has_room = settings.limit is None or needed <= settings.limit

@@ -77,10 +77,13 @@ class Term:
 
     def confirm(self, sent: float, granted_ms: int) -> None:
         """Notes the reply to a renewal."""
-        span = self._capped(granted_ms) / 1000
+        ttl_ms = self.ttl_ms
+        if self.cap_ms:
+            granted_ms, ttl_ms = self._capped(granted_ms), self._capped(ttl_ms)
+        span = granted_ms / 1000
         self.end, self.is_claimed = min(sent + span, self.target, self.max_hold_deadline), True
         self.is_last = self.end >= self.max_hold_deadline
-        self.renew_at = _round_down(sent + span / 3, self._capped(self.ttl_ms) / 30_000)
+        self.renew_at = _round_down(sent + span / 3, ttl_ms / 30_000)
 
     def shorten(self, now: float, asked_ms: int) -> None:
         """Makes `end` earlier if a renewal that is about to be sent would shorten the lease."""

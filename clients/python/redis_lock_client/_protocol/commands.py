@@ -82,6 +82,7 @@ class Holder:
 
     is_quorum: ClassVar[bool] = False
     _family: ClassVar[str] = "LOCK."
+    _release_name: ClassVar[str] = "LOCK.RELEASE"
 
     key: bytes
     owner: bytes
@@ -102,13 +103,13 @@ class Holder:
         return quote(self.key)
 
     def acquire(self, request_id: str, options: Command) -> Command:
-        return ("LOCK.ACQUIRE", self.key, self.owner, self.ttl_ms, b"REQID", request_id, *options)
+        return ("LOCK.ACQUIRE", self.key, self.owner, self.ttl_ms, b"REQID", request_id) + options
 
     def renew(self, token: int | None, ms: int) -> Command:
         return (f"{self._family}RENEW", self.key, self.owner, ms, *_token_option(token))
 
     def release(self, token: int | None) -> Command:
-        return (f"{self._family}RELEASE", self.key, self.owner, *_token_option(token))
+        return (self._release_name, self.key, self.owner) + _token_option(token)
 
     def release_anew(self, token: int | None) -> Command:
         """Builds a release with a new request id, so that the server does not mistake it for a
@@ -131,6 +132,7 @@ class Holder:
 class QuorumHolder(Holder):
     is_quorum = True
     _family = "LOCK.Q"
+    _release_name = "LOCK.QRELEASE"
 
     def renewed_ms(self, reply: object, asked_ms: int) -> int:
         return min(reply, asked_ms) if isinstance(reply, int) and reply > 0 else 0
