@@ -4,6 +4,7 @@ import asyncio
 import functools
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import pytest
 import redis
@@ -38,6 +39,24 @@ def test_a_patched_class_adds_its_prefix(server, client, monkeypatch, kind, meth
     monkeypatch.setattr(kind, method, prefixing(getattr(kind, method)))
     with Lock(client, "k"):
         assert server.call("EXISTS", "shop:k")
+
+
+@pytest.mark.parametrize("autospec", [None, True])
+def test_a_mock_on_a_used_client_sees_requests_until_it_is_removed(client, autospec):
+    def names_sent():
+        with Lock(client, "k", failover_timeout=20):
+            pass
+        return [call.args[0] for call in spy.call_args_list if "LOCK." in call.args[0]]
+
+    with Lock(client, "before the mock", failover_timeout=20):
+        pass
+    original = client.execute_command
+    with mock.patch.object(
+        client, "execute_command", autospec=autospec, side_effect=original
+    ) as spy:
+        assert names_sent() == ["LOCK.ACQUIRE", "LOCK.RELEASE"]
+    spy.reset_mock()
+    assert names_sent() == []
 
 
 def test_a_patched_asyncio_class_adds_its_prefix(server, monkeypatch):
