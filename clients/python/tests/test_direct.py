@@ -173,6 +173,26 @@ def test_several_callers_send_by_themselves_only_to_a_near_server(
     assert len(ended) == len(set(ended)) == loans
 
 
+def test_a_near_server_counts_as_distant_after_eight_slow_replies_in_a_row(
+    server, client, monkeypatch
+):
+    def is_near_after(replies, near):
+        monkeypatch.setattr(lane, "NEAR", near)
+        for _ in range(replies):
+            assert not lock.try_acquire()
+        return session.transport._own_lanes[0]._is_near
+
+    server.call("LOCK.ACQUIRE", "taken", "other", 60_000)
+    lock = Lock(client, "taken", failover_timeout=20)
+    session = lock._session()
+    # A worker sends the first try, and opens the connection.
+    assert not is_near_after(2, near=0)
+    for _ in range(2):
+        assert is_near_after(1, near=math.inf)
+        assert is_near_after(7, near=0)
+    assert not is_near_after(1, near=0)
+
+
 @pytest.mark.parametrize(
     ("caller", "is_starved"),
     [("threads", False), ("asyncio", False), ("threads", True)],

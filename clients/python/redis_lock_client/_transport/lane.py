@@ -21,6 +21,9 @@ RECONNECT_PAUSE = 0.25
 # directly at once. With a distant server, the first callers of a burst would take all connections
 # and make the others wait for a round trip.
 NEAR = 0.001
+# A near server counts as distant after this many slower replies in a row. A single slow reply
+# usually means only that its caller had to wait for the CPU or the GIL.
+SLOW_REPLIES = 8
 # A lane whose requests have not moved for this many seconds is stuck. It is twice the time that a
 # worker may need to connect and get its replies.
 STUCK_AFTER = 10.0
@@ -81,8 +84,10 @@ class Lane:
         # Loans are not counted in `_busy`, because a signal could interrupt a caller between
         # updating the list and the count.
         self._loans: list[Loan] = []
-        # Whether the latest direct request got its reply within `NEAR` seconds.
+        # Whether one of the last `SLOW_REPLIES` direct requests got its reply within `NEAR`
+        # seconds. Both fields change without the mutex, because a lost update only affects speed.
         self._is_near = False
+        self._slow_replies = 0
         self._connect_after = 0.0
         # The topology's epoch when the idle connections were last checked. It starts at 0, because
         # another lane may have left old connections in `idle`.
@@ -189,7 +194,12 @@ class Lane:
             return True
 
     def _end_loan(self, loan: Loan, reply: object) -> None:
-        self._is_near = self._runtime.now() < loan.request.sent + NEAR
+        if self._runtime.now() < loan.request.sent + NEAR:
+            self._is_near, self._slow_replies = True, 0
+        else:
+            self._slow_replies += 1
+            if self._slow_replies >= SLOW_REPLIES:
+                self._is_near = False
         if reply is UNREAD:
             self._leave(loan)
             return
