@@ -46,7 +46,7 @@ export interface Adapter {
   /** Sends a command over the application's connection. */
   send(command: Command): Promise<unknown>;
   /**
-   * Batches the requests that are sent before the next microtask into one socket write. Adapters
+   * Batches the requests that are sent before the next microtask into a few socket writes. Adapters
    * omit this method if their library batches writes by itself.
    */
   gatherWrites?(): void;

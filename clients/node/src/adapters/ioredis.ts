@@ -29,11 +29,19 @@ const OWN_OPTIONS = {
   sentinelRetryStrategy: null,
 };
 
+/**
+ * The most requests that share one write. After a single large write, the server and this process
+ * would take turns instead of working at the same time.
+ */
+const GATHER_AT_MOST = 16;
+
 /** The adapter for the `Redis` and `Cluster` clients of ioredis and iovalkey. */
 export class IoRedisAdapter implements Adapter {
   readonly bypass = "after-failure";
   readonly #client: Internals;
   #lastError: unknown;
+  /** The number of requests that `gatherWrites` holds back. It is 0 while it has corked nothing. */
+  #gathered = 0;
 
   constructor(client: Internals, events: ClientEvents) {
     this.#client = client;
@@ -102,11 +110,24 @@ export class IoRedisAdapter implements Adapter {
 
   gatherWrites(): void {
     const { stream } = this.#client;
+    if (this.#gathered > 0 && stream?.writableCorked === 1) {
+      if (this.#gathered === GATHER_AT_MOST) {
+        stream.uncork();
+        stream.cork();
+        this.#gathered = 0;
+      }
+      this.#gathered++;
+      return;
+    }
     if (stream?.writableCorked !== 0) return;
     stream.cork();
+    this.#gathered = 1;
     // Uncork through a promise. Fake timers hold back `nextTick()` and `queueMicrotask()`, which
     // would stall the connection.
-    void Promise.resolve().then(() => stream.uncork());
+    void Promise.resolve().then(() => {
+      this.#gathered = 0;
+      stream.uncork();
+    });
   }
 
   open(server: string): Connection {

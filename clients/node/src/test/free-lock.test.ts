@@ -94,3 +94,25 @@ test("callers that lock at once share writes, and leave the connection uncorked"
   for (const lock of await Promise.all(pending)) assert(await lock.release());
   assert.equal(redis.stream.writableCorked, 0);
 });
+
+test("at most 16 requests share one write", async (t) => {
+  const server = await Server.start();
+  const redis = new Redis(server.port);
+  t.after(() => {
+    redis.disconnect();
+    return server.stop();
+  });
+  await redis.ping();
+  // Node.js passes the chunks of a corked socket to `_writev`, which makes one system call of them.
+  const writes = t.mock.method(redis.stream as Required<typeof redis.stream>, "_writev");
+  for (const burst of ["first", "second"]) {
+    writes.mock.resetCalls();
+    const pending = Array.from({ length: 2 + 40 }, (_, n) => acquire(redis, `${burst}${n}`));
+    const locks = await Promise.all(pending);
+    // The first two requests are not held back.
+    const sizes = writes.mock.calls.map((call) => call.arguments[0].length);
+    assert.deepEqual(sizes, [16, 16, 8]);
+    for (const lock of locks) assert(await lock.release());
+  }
+  assert.equal(redis.stream.writableCorked, 0);
+});
