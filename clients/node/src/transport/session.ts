@@ -7,6 +7,7 @@ import {
   type Reply,
   TTL_LIMIT_MEMORY,
 } from "../protocol/protocol.js";
+import { Chain, type Linked } from "./chain.js";
 import type { Clock, Timer } from "./clock.js";
 import type { Request } from "./request.js";
 import { Scheduler } from "./scheduler.js";
@@ -23,7 +24,7 @@ interface OwnConnections {
   closeIdle(unusedFor?: number): void;
 }
 
-export interface Waiter {
+export interface Waiter extends Linked {
   /** Cancels the wait. Resolves once the waiter's requests have been undone on the server. */
   cancel(reason: unknown): Promise<void>;
 }
@@ -35,7 +36,7 @@ export abstract class Session {
   readonly scheduler: Scheduler;
   readonly subscriber: Subscriber | undefined;
   protected abstract readonly pools: readonly OwnConnections[];
-  readonly #waiters = new Set<Waiter>();
+  readonly #waiters = new Chain<Waiter>();
   #sweeper: Timer | undefined;
   #isClosed = false;
   #isInOutage = false;
@@ -115,7 +116,7 @@ export abstract class Session {
   }
 
   protected get hasWaiters(): boolean {
-    return this.#waiters.size > 0;
+    return !this.#waiters.isEmpty;
   }
 
   protected startSweeping(): void {
@@ -130,9 +131,9 @@ export abstract class Session {
       this.subscriber?.stopIfIdle();
       // Keep idle connections while calls wait in a server's queue. If the connection that a waiter
       // last used closes, the server assumes that the waiter has died. A quorum has no such rule.
-      if (this.#waiters.size === 0 || !this.subscriber) this.#closeIdle();
+      if (this.#waiters.isEmpty || !this.subscriber) this.#closeIdle();
     }
-    if (this.#waiters.size > 0 || this.subscriber?.isRunning) return;
+    if (!this.#waiters.isEmpty || this.subscriber?.isRunning) return;
     if (this.pools.some((pool) => pool.hasConnections)) return;
     this.#sweeper?.cancel();
     this.#sweeper = undefined;
@@ -144,7 +145,7 @@ export abstract class Session {
 
   #failWaiters(error: LockError): Promise<unknown> {
     this.subscriber?.stop();
-    return Promise.all([...this.#waiters].map((waiter) => waiter.cancel(error)));
+    return Promise.all(this.#waiters.items().map((waiter) => waiter.cancel(error)));
   }
 }
 
