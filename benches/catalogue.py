@@ -7,7 +7,7 @@ from clients import conformance
 from clients import measure as clients
 from quorum import distant, shipped
 from quorum import measure as quorum
-from server import bus, count_instructions, failover, free_lock, handover, memory, stalls
+from server import bus, count_instructions, failover, free_lock, handover, latency, memory, stalls
 from testkit import MODULE
 
 # The parts of the pages return their figures. These take the first server and a language.
@@ -17,6 +17,7 @@ BY_LANGUAGE: dict[str, Callable[[str, str], object]] = {
     "killed": clients.killed,
 }
 BY_SERVER: dict[str, Callable[[str], object]] = {
+    "latency": latency.measure,
     "cost": free_lock.measure,
     "bus": bus.measure,
     "memory": memory.measure,

@@ -11,7 +11,7 @@ from typing import Any
 from catalogue import BY_LANGUAGE, BY_SERVER, STANDALONE, servers_of
 from clients import timeline
 from clients.languages import BARE, OURS, build_side_by_side
-from report import figures, headline, pages, provenance, results
+from report import figures, headline, headline_plot, pages, provenance, results
 from scale import SMOKE
 
 
@@ -48,7 +48,7 @@ class Runner:
             self.attempt(name, STANDALONE[name], self.servers, self.update)
 
     def check_arithmetic(self) -> None:
-        for module in (timeline, figures, headline, provenance):
+        for module in (timeline, figures, headline, headline_plot, provenance):
             if doctest.testmod(module).failed:
                 self.failed.append(module.__name__)
 

@@ -3,12 +3,9 @@
 import contextlib
 import dataclasses
 import json
-import os
 import re
 import shutil
-import statistics
 import tempfile
-import time
 from http.client import HTTPConnection
 from pathlib import Path
 
@@ -18,6 +15,7 @@ from clients.race import Entrant, Workload, race
 from clients.stores import listens
 from quorum.measure import COORDINATOR
 from scale import SMOKE
+from server.usage import sync_ms
 from testkit import MODULE, ROOT, Client, Process, flavours, free_port, info, wait_until
 
 HOSTS = 3
@@ -102,18 +100,6 @@ def start_etcd(stage: Stage, folder: Path) -> int:
     return next(filter(leads, peers))
 
 
-def sync_ms(folder: Path) -> float:
-    """The median time that it takes to append to a file and sync it."""
-    samples = []
-    with (folder / "synced").open("ab", buffering=0) as file:
-        for _ in range(101):
-            started = time.perf_counter()
-            file.write(bytes(100))
-            os.fdatasync(file.fileno())
-            samples.append(time.perf_counter() - started)
-    return statistics.median(samples) * 1000
-
-
 def measure(flavour: str) -> object:
     with Stage(flavour) as stage:
         folder = Path(stage.enter_context(tempfile.TemporaryDirectory(prefix="redis-lock-")))
@@ -129,6 +115,6 @@ def measure(flavour: str) -> object:
         pool = stage.pool("Python", max(load.processes for load in LOADS.values()))
         entrants = {title: Entrant(pool, name, [port]) for title, (name, port) in ways.items()}
         return {
-            "sync_ms": sync_ms(folder),
+            "sync_ms": sync_ms(),
             "races": {title: race(load, entrants) for title, load in LOADS.items()},
         }

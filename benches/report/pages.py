@@ -4,7 +4,7 @@ import sys
 from pathlib import Path
 
 from catalogue import BY_LANGUAGE, BY_SERVER
-from report import headline, plot, provenance, tables, targets
+from report import headline, headline_plot, plot, provenance, tables, targets
 from report.figures import FREE, TITLES, by_language
 from report.results import Results
 from testkit import ROOT
@@ -32,10 +32,13 @@ def filled(page: Path, passages: dict[str, str]) -> str:
 
 
 def passages(results: Results) -> dict[Path, dict[str, str]]:
-    def signed(text: str, *parts: str) -> str:
-        return f"{text}\n\n{provenance.measured(results, parts)}".rstrip()
-
+    libraries = {
+        "free": (tables.free(results), ["free"]),
+        "network": (tables.contended(results, "network"), ["contention"]),
+        "losses": (tables.losses(results), ["free", "contention"]),
+    }
     server = {
+        "latency": tables.latency(results),
         "cost": tables.cost(results),
         "memory": tables.by_server(results, "memory", "bytes"),
         "others": tables.others(results),
@@ -49,21 +52,23 @@ def passages(results: Results) -> dict[Path, dict[str, str]]:
         "expiry": tables.by_server(results, "expiry", "from expiry to the next holder, ms"),
         "bus": tables.by_server(results, "bus", "per hand-over and other node"),
     }
+    contributors = {
+        "free-targets": (targets.free(results), ["free"]),
+        "bare": (targets.bare(results), ["free"]),
+        "contended-targets": (targets.contended(results), ["contention", "killed"]),
+        "quorum-targets": (targets.distant_quorum(results), ["distant-quorum"]),
+        **{part: (text, [part]) for part, text in handover.items()},
+    }
     return {
         ROOT / "README.md": {"benchmarks": headline.lines(results, headline.ENGLISH)},
         ROOT / "README.zh-CN.md": {"benchmarks": headline.lines(results, headline.CHINESE)},
-        FOLDER / "README.md": {
-            "free": signed(tables.free(results), "free"),
-            "network": signed(tables.contended(results, "network"), "contention"),
-            "losses": signed(tables.losses(results), "free", "contention"),
-        },
-        FOLDER / "server.md": {part: signed(text, part) for part, text in server.items()},
+        FOLDER / "README.md": provenance.captioned(results, libraries),
+        FOLDER / "server.md": provenance.captioned(
+            results, {part: (text, [part]) for part, text in server.items()}
+        ),
         ROOT / "docs/contributing/performance.md": {
-            "bare": signed(targets.bare(results), "free"),
-            "contended-targets": signed(targets.contended(results), "contention", "killed"),
-            "quorum-targets": signed(targets.distant_quorum(results), "distant-quorum"),
+            **provenance.captioned(results, contributors),
             "server-targets": targets.instructions(),
-            **{part: signed(text, part) for part, text in handover.items()},
             "accuracy": provenance.accuracy(results),
             "machines": provenance.machines(results, [*BY_LANGUAGE, *BY_SERVER]),
         },
@@ -77,7 +82,7 @@ def plots(results: Results) -> dict[Path, str]:
         if callers in PLOTTED_CALLERS
     ]
     files = {
-        FOLDER / "headline.svg": headline.picture(results),
+        FOLDER / "headline.svg": headline_plot.picture(results),
         FOLDER / "free.svg": plot.bars(FREE_PLOT, free),
     }
     for workload, title in CONTENDED_PLOTS.items():

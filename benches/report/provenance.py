@@ -2,6 +2,7 @@
 
 import re
 import statistics
+from collections import Counter
 from collections.abc import Iterable
 from typing import Any
 
@@ -39,8 +40,58 @@ def entries(results: Results, parts: Iterable[str]) -> list[dict[str, Any]]:
     return [entry for part in parts for entry in results.get(part, {}).values()]
 
 
+def releases(measured: Iterable[dict[str, Any]]) -> list[str]:
+    """The distinct releases, oldest first.
+
+    >>> releases({"release": release} for release in ("0.1.10", "0.1.9", "0.1.10"))
+    ['0.1.9', '0.1.10']
+    """
+    found = {entry["release"] for entry in measured}
+    return sorted(found, key=lambda release: [int(part) for part in re.findall(r"\d+", release)])
+
+
+def origin(entry: dict[str, Any]) -> tuple[str, str]:
+    return entry["release"], entry["machine"]
+
+
+def captioned(results: Results, tables: dict[str, tuple[str, list[str]]]) -> dict[str, str]:
+    """The passages of a page, from each table's text and the parts that it shows.
+
+    The passage "measured" names the release and machine of most figures. Only a table with other
+    figures gets a caption.
+
+    >>> old, new = ({"machine": "A, 2 cores", "busy": False, "release": name} for name in "12")
+    >>> results = {"free": {"Go": new, "Rust": new}, "bus": {"redis": old}}
+    >>> page = captioned(results, {"a": ("A", ["free"]), "b": ("B", ["bus"]), "c": ("C", ["new"])})
+    >>> page["measured"]
+    'Unless a table says otherwise, the figures are of release 2, on one A with 2 cores.'
+    >>> page["a"], page["b"].splitlines(), page["c"]
+    ('A', ['B', '', '*Release 1, on A.*'], 'C')
+    >>> results["free"]["Go"] = {**new, "busy": True}
+    >>> BUSY in captioned(results, {"a": ("A", ["free"])})["a"]
+    True
+    """
+    shown = entries(results, (part for _, parts in tables.values() for part in parts))
+    usual = max(origins := Counter(map(origin, shown)), key=origins.__getitem__, default=None)
+    passages = {"measured": "No run is recorded."}
+    if usual:
+        release, machine = usual
+        passages["measured"] = (
+            f"Unless a table says otherwise, the figures are of release {release}, "
+            f"on one {processor(machine)} with {cores(machine)} cores."
+        )
+    for name, (text, parts) in tables.items():
+        own, notes = entries(results, parts), []
+        if any(origin(entry) != usual for entry in own):
+            notes.append(measured(results, parts))
+        if any(entry["busy"] for entry in own):
+            notes.append(BUSY)
+        passages[name] = f"{text}\n\n{' '.join(notes)}".rstrip()
+    return passages
+
+
 def measured(results: Results, parts: Iterable[str]) -> str:
-    """The line under a table. If it has figures of several machines, this says which are whose.
+    """The caption of a table. If it has figures of several machines, this says which are whose.
 
     >>> a, b = ({"machine": f"{name}, 2 cores", "busy": False, "release": "1"} for name in "AB")
     >>> results = {"free": {"Go": a, "Rust": b}, "killed": {"Go": a, "Rust": a}}
@@ -57,14 +108,12 @@ def measured(results: Results, parts: Iterable[str]) -> str:
         for name, own in subjects.items():
             which = f" for {' and '.join(own)}" if len(subjects) > 1 else ""
             shares.setdefault(name, []).append(f"`{part}`{which}")
-    if not shares:
-        return ""
     names = (
         f"{name} ({', '.join(own)})" if len(shares) > 1 else name for name, own in shares.items()
     )
-    releases = listed(entry["release"] for entry in entries(results, parts))
-    line = f"*Release {releases}, on {' and '.join(names)}.*"
-    return f"{line} {BUSY}" if any(entry["busy"] for entry in entries(results, parts)) else line
+    found = releases(entries(results, parts))
+    title = "Releases" if len(found) > 1 else "Release"
+    return f"*{title} {' and '.join(found)}, on {' and '.join(names)}.*"
 
 
 def machines(results: Results, parts: Iterable[str]) -> str:
@@ -72,7 +121,7 @@ def machines(results: Results, parts: Iterable[str]) -> str:
     groups: dict[tuple[str, str], list[tuple[str, dict[str, Any]]]] = {}
     for part in parts:
         for entry in entries(results, [part]):
-            groups.setdefault((entry["release"], entry["machine"]), []).append((part, entry))
+            groups.setdefault(origin(entry), []).append((part, entry))
     rows = []
     for (release, machine), own in groups.items():
         software = (name for _, entry in own for name in (entry["server"], *entry["software"]))

@@ -1,5 +1,6 @@
 """The tables of the users' pages. Every verdict in them follows from the results."""
 
+import statistics
 from collections.abc import Iterable, Sequence
 
 from clients.languages import OURS, SETUPS
@@ -108,8 +109,25 @@ def cost(results: Results) -> str:
     return table(["acquire and release", *(title for title, _, _ in columns)], rows)
 
 
+def latency(results: Results) -> str:
+    servers = {server: entry["figures"] for server, entry in results.get("latency", {}).items()}
+    if not servers:
+        return table([], [])
+    columns = {
+        f"{server}, {name}": {row: own[name] for row, own in figures["milliseconds"].items()}
+        for server, figures in servers.items()
+        for name in ("median", "p99")
+    }
+    sync_ms = digits(statistics.median(figures["sync_ms"] for figures in servers.values()))
+    return f"{of_columns('milliseconds', columns)}\n\nA sync of the disk took {sync_ms} ms."
+
+
 def by_server(results: Results, part: str, title: str) -> str:
     columns = {server: entry["figures"] for server, entry in results.get(part, {}).items()}
+    return of_columns(title, columns)
+
+
+def of_columns(title: str, columns: dict[str, dict[str, float]]) -> str:
     names = dict.fromkeys(name for column in columns.values() for name in column)
     rows = [[name, *(digits(column.get(name)) for column in columns.values())] for name in names]
     return table([title, *columns], rows)

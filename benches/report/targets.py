@@ -4,7 +4,7 @@ import json
 import operator
 
 from clients.languages import BARE, OURS, SETUPS
-from report.figures import FREE, Figure, digits, figure, paired, races, ratio, standing
+from report.figures import FREE, Figure, digits, figure, paired, races, ratio, standing, standings
 from report.results import Results
 from report.tables import table
 from server.count_instructions import COUNTS
@@ -14,6 +14,16 @@ BOUNDS = {
     "at least": operator.ge,
     "above": operator.gt,
     "below": operator.lt,
+}
+
+# The least share of the fastest rival's rate for a free lock, and where the target is higher, by
+# package and number of callers.
+FREE_TARGET = 0.9
+HIGHER_FREE_TARGETS = {
+    "Python": {1: 0.95, 2: 1.0, 4: 1.0, 16: 1.0, 64: 1.0},
+    "Python asyncio": {1: 0.95, 2: 1.0, 4: 1.0},
+    "Node.js": {1: 1.0, 2: 1.0, 4: 1.0, 64: 1.0},
+    "Rust": {64: 1.0},
 }
 
 
@@ -30,6 +40,22 @@ def judged(bound: str, limit: float, *values: float | Figure | None) -> list[str
 
 def spread(found: Figure | None) -> str:
     return f"{digits(found.low)} to {digits(found.high)}" if found else ""
+
+
+def free(results: Results) -> str:
+    """The target of each cell of the users' table, which is marked where the result misses it."""
+    found = {(one.package, one.workload): one for one in standings(results, FREE, "rate")}
+
+    def cell(package: str, workload: str) -> str:
+        target = HIGHER_FREE_TARGETS.get(package, {}).get(FREE[workload], FREE_TARGET)
+        if not (own := found.get((package, workload))):
+            return f"{target}, not measured"
+        # Judge the figure that the users' table shows.
+        reached = round(own.ratio, 2)
+        return str(target) if reached >= target else f"**{target}, missed: {reached:.2f}**"
+
+    rows = [[package, *(cell(package, workload) for workload in FREE)] for package in SETUPS]
+    return table(["callers", *map(str, FREE.values())], rows)
 
 
 def bare(results: Results) -> str:

@@ -19,7 +19,7 @@ REMEMBERED = sized(300_000, 40)
 BATCH = count_instructions.BATCH
 NUMBERS = itertools.count()
 
-PACKAGE = "redis-lock, as packages send it"
+PACKAGE = "redis-lock, as client libraries send it"
 LUA = "`SET NX PX`, and a release in Lua"
 NATIVE = "`SET NX PX`, and `DELEX IFEQ` or `DELIFEQ`"
 

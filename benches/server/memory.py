@@ -54,7 +54,7 @@ def by_set(number: int) -> str:
 def measure(flavour: str) -> dict[str, float]:
     wait = f"LOCK.ACQUIRE bench {package_owner(0)} 6000000 BLOCK 0"
     return {
-        "a lock as packages acquire it": per_lock(flavour, by_package, is_token),
+        "a lock as client libraries acquire it": per_lock(flavour, by_package, is_token),
         "the same without `REQID`": per_lock(flavour, by_module, is_token),
         "a key of `SET NX PX`": per_lock(flavour, by_set, is_ok),
         "a client in `BLOCK`": per_waiter(flavour, wait),

@@ -1,4 +1,9 @@
-"""What servers have used so far."""
+"""What servers have used so far, and how fast their disk is."""
+
+import os
+import statistics
+import tempfile
+import time
 
 from testkit import Server
 
@@ -11,3 +16,15 @@ def cpu_us(*servers: Server) -> float:
 
 def memory_bytes(server: Server) -> int:
     return int(server.info("memory")["used_memory"])
+
+
+def sync_ms() -> float:
+    """The median time that it takes to append to a file and sync it, on the servers' disk."""
+    samples = []
+    with tempfile.NamedTemporaryFile(buffering=0) as file:
+        for _ in range(101):
+            started = time.perf_counter()
+            file.write(bytes(100))
+            os.fdatasync(file.fileno())
+            samples.append(time.perf_counter() - started)
+    return statistics.median(samples) * 1000
