@@ -193,6 +193,18 @@ def test_a_near_server_counts_as_distant_after_eight_slow_replies_in_a_row(
     assert not is_near_after(1, near=0)
 
 
+def test_a_reply_that_is_left_to_a_worker_does_not_make_a_server_near(server, client, monkeypatch):
+    server.call("LOCK.ACQUIRE", "taken", "other", 60_000)
+    lock = Lock(client, "taken", failover_timeout=20)
+    # A worker sends the first try, and opens the connection.
+    assert not lock.try_acquire()
+    monkeypatch.setattr(lane, "NEAR", math.inf)
+    replies = [direct.UNREAD]
+    monkeypatch.setattr(direct, "_number_or_nil", lambda line: replies.pop() if replies else None)
+    assert not lock.try_acquire()
+    assert not lock._session().transport._own_lanes[0]._is_near
+
+
 @pytest.mark.parametrize(
     ("caller", "is_starved"),
     [("threads", False), ("asyncio", False), ("threads", True)],

@@ -194,7 +194,8 @@ class Lane:
             return True
 
     def _end_loan(self, loan: Loan, reply: object) -> None:
-        if self._runtime.now() < loan.request.sent + NEAR:
+        # A timer can end the wait soon after the request was sent, which proves nothing.
+        if reply is not UNREAD and self._runtime.now() < loan.request.sent + NEAR:
             self._is_near, self._slow_replies = True, 0
         else:
             self._slow_replies += 1
