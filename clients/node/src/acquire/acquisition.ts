@@ -8,7 +8,6 @@ import {
   isTransient,
   type Reply,
 } from "../protocol/protocol.js";
-import type { Link } from "../transport/chain.js";
 import type { Clock } from "../transport/clock.js";
 import { Request } from "../transport/request.js";
 import { clientClosedError, type Session } from "../transport/session.js";
@@ -23,8 +22,6 @@ const FAILURES_OF_AN_OUTAGE = 2;
 
 /** One call's wait for a lock. It ends with a lease, or undoes its requests on the server. */
 export abstract class Acquisition<S extends Session> {
-  /** This call's place among the session's waiters. */
-  link: Link | undefined;
   readonly startedAt: number;
   protected readonly wasClientOpen: boolean;
   protected readonly clock: Clock;

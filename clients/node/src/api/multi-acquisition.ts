@@ -4,7 +4,6 @@ import { reportFailure } from "../lease/events.js";
 import type { Lease } from "../lease/lease.js";
 import { isBusy } from "../protocol/errors.js";
 import { CANCELLATION_GRACE, GRACE } from "../protocol/protocol.js";
-import type { Link } from "../transport/chain.js";
 import type { QuorumSession } from "../transport/quorum-session.js";
 import type { ServerSession } from "../transport/server-session.js";
 import type { Session } from "../transport/session.js";
@@ -15,8 +14,6 @@ import { acquisitionOf } from "./acquire.js";
  * key, or releases the keys that it got.
  */
 export class MultiAcquisition {
-  /** This call's place among the session's waiters. */
-  link: Link | undefined;
   #leases: Lease[] = [];
   #current: Acquisition<Session> | undefined;
   #cancellation: { readonly reason: unknown; readonly until: number } | undefined;

@@ -7,7 +7,6 @@ import {
   type Reply,
   TTL_LIMIT_MEMORY,
 } from "../protocol/protocol.js";
-import { Chain, type Linked } from "./chain.js";
 import type { Clock, Timer } from "./clock.js";
 import type { Request } from "./request.js";
 import { Scheduler } from "./scheduler.js";
@@ -24,7 +23,7 @@ interface OwnConnections {
   closeIdle(unusedFor?: number): void;
 }
 
-export interface Waiter extends Linked {
+export interface Waiter {
   /** Cancels the wait. Resolves once the waiter's requests have been undone on the server. */
   cancel(reason: unknown): Promise<void>;
 }
@@ -36,7 +35,7 @@ export abstract class Session {
   readonly scheduler: Scheduler;
   readonly subscriber: Subscriber | undefined;
   protected abstract readonly pools: readonly OwnConnections[];
-  readonly #waiters = new Chain<Waiter>();
+  readonly #waiters = new Set<Waiter>();
   #sweeper: Timer | undefined;
   #isClosed = false;
   #isInOutage = false;
@@ -116,7 +115,7 @@ export abstract class Session {
   }
 
   protected get hasWaiters(): boolean {
-    return !this.#waiters.isEmpty;
+    return this.#waiters.size > 0;
   }
 
   protected startSweeping(): void {
@@ -131,9 +130,9 @@ export abstract class Session {
       this.subscriber?.stopIfIdle();
       // Keep idle connections while calls wait in a server's queue. If the connection that a waiter
       // last used closes, the server assumes that the waiter has died. A quorum has no such rule.
-      if (this.#waiters.isEmpty || !this.subscriber) this.#closeIdle();
+      if (this.#waiters.size === 0 || !this.subscriber) this.#closeIdle();
     }
-    if (!this.#waiters.isEmpty || this.subscriber?.isRunning) return;
+    if (this.#waiters.size > 0 || this.subscriber?.isRunning) return;
     if (this.pools.some((pool) => pool.hasConnections)) return;
     this.#sweeper?.cancel();
     this.#sweeper = undefined;
@@ -145,7 +144,7 @@ export abstract class Session {
 
   #failWaiters(error: LockError): Promise<unknown> {
     this.subscriber?.stop();
-    return Promise.all(this.#waiters.items().map((waiter) => waiter.cancel(error)));
+    return Promise.all([...this.#waiters].map((waiter) => waiter.cancel(error)));
   }
 }
 
