@@ -37,7 +37,7 @@ pub(crate) struct Locks {
     pub(crate) long_held_keys_setting: String,
     pub(crate) quiet: QuietTimes,
     pub(crate) hold_back: HoldBack,
-    pub(crate) leaving_replicas: ReplicasToHoldBack,
+    pub(crate) replicas_to_hold_back: ReplicasToHoldBack,
     /// This server's state as a quorum node.
     pub(crate) quorum_node: Node,
     /// Whether the last clean-up of expired quorum leases in `quorum_node` ran out of time, so that the timer must

@@ -24,7 +24,7 @@ impl MarkerFile {
     }
 
     /// Updates the cached state in case the file was deleted externally.
-    pub(crate) fn refresh(&mut self) {
+    pub(crate) fn recheck_is_on_disk(&mut self) {
         self.is_on_disk &= self.path.try_exists().unwrap_or(true);
     }
 

@@ -160,7 +160,7 @@ impl Module for Locks {
                 self.write_markers_if_aof_untrusted(ctx);
             }
             Event::ReplicasChanged => {
-                self.leaving_replicas
+                self.replicas_to_hold_back
                     .on_replicas_changed(monotonic_clock().as_millis());
                 self.update_replica_dependence(ctx);
             }

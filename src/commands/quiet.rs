@@ -68,7 +68,7 @@ impl Command<Locks> for Quiet {
         if subcommand.eq_ignore_ascii_case(b"HELDBACK") {
             end(&mut args)?;
             let ids = module
-                .leaving_replicas
+                .replicas_to_hold_back
                 .run_ids(monotonic_clock().as_millis());
             return Ok(Reply::Array(
                 ids.map(|id| Reply::Bulk(id.to_vec())).collect(),
@@ -103,11 +103,9 @@ fn run_holdback(ctx: Context<'_>, mut args: Args<'_>, module: &mut Locks) -> Res
     end(&mut args)?;
     let run_id = text.try_into();
     let run_id = run_id.map_err(|_| Error::MalformedRunId(Printable::new(text)))?;
-    module.leaving_replicas.set_held_back_after_restart(
-        run_id,
-        is_on,
-        monotonic_clock().as_millis(),
-    );
+    module
+        .replicas_to_hold_back
+        .set_stop_announced(run_id, is_on, monotonic_clock().as_millis());
     Ok(())
 }
 

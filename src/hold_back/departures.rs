@@ -30,14 +30,14 @@ impl ReplicaToHoldBack {
 }
 
 impl ReplicasToHoldBack {
-    pub(crate) fn set_held_back_after_restart(
+    pub(crate) fn set_stop_announced(
         &mut self,
         run_id: RunId,
-        is_held_back: bool,
+        is_announced: bool,
         now: MonotonicMillis,
     ) {
         self.0.retain(|other| other.run_id != run_id);
-        if is_held_back {
+        if is_announced {
             let expires = Some(MonotonicMillis(now.0.saturating_add(STOP_WITHIN_MS)));
             self.0.push_front(ReplicaToHoldBack {
                 run_id,
@@ -70,11 +70,11 @@ mod tests {
     fn announced_replica_stop_expires_unless_a_replica_disconnects_in_time() {
         for (left_at, expected) in [(STOP_WITHIN_MS - 1, 1), (STOP_WITHIN_MS, 0)] {
             let mut departures = ReplicasToHoldBack::default();
-            departures.set_held_back_after_restart([b'a'; 40], true, MonotonicMillis(0));
+            departures.set_stop_announced([b'a'; 40], true, MonotonicMillis(0));
             departures.on_replicas_changed(MonotonicMillis(left_at));
             let later = MonotonicMillis(10 * STOP_WITHIN_MS);
             assert_eq!(departures.run_ids(later).count(), expected);
-            departures.set_held_back_after_restart([b'a'; 40], false, later);
+            departures.set_stop_announced([b'a'; 40], false, later);
             assert_eq!(departures.run_ids(later).count(), 0);
         }
     }

@@ -44,7 +44,7 @@ impl Locks {
     /// module has written its markers there.
     pub(super) fn restore_markers(&mut self, ctx: Context<'_>) {
         for (marker, _) in self.markers() {
-            marker.refresh();
+            marker.recheck_is_on_disk();
         }
         self.write_missing_markers(ctx);
     }

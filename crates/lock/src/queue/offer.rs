@@ -118,7 +118,7 @@ impl<C: Client> WaitTable<C> {
                     write,
                     expired_holder: after_expiry.then(|| queue.holder.clone()),
                 };
-                Ok(self.build_hand_over(
+                Ok(self.dequeue_for_hand_over(
                     ticket,
                     token,
                     SmallVec::from_iter([passed]),
@@ -163,11 +163,11 @@ impl<C: Client> WaitTable<C> {
                     .map(|queue| queue.holder.clone()),
             })
             .collect();
-        Ok(self.build_hand_over(ticket, token, locks, now, max_ttl, fence))
+        Ok(self.dequeue_for_hand_over(ticket, token, locks, now, max_ttl, fence))
     }
 
     /// Builds the hand-over, and dequeues the granted waiter and any requests of its owner that are granted with it.
-    fn build_hand_over(
+    fn dequeue_for_hand_over(
         &mut self,
         ticket: Ticket,
         token: Token,
