@@ -20,14 +20,18 @@ import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.beans.factory.DisposableBean;
+import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.beans.factory.annotation.Value;
 import org.springframework.boot.LazyInitializationBeanFactoryPostProcessor;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.task.ThreadPoolTaskExecutorBuilder;
+import org.springframework.context.ApplicationEventPublisher;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.DependsOn;
+import org.springframework.context.annotation.Lazy;
+import org.springframework.context.event.EventListener;
 import org.springframework.core.env.MapPropertySource;
 import org.springframework.data.redis.connection.RedisConnectionFactory;
 import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
@@ -43,8 +47,10 @@ import java.lang.reflect.Proxy;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Executor;
@@ -283,6 +289,87 @@ class SpringShutdownTest {
         waitUntil("the work starts", () -> work.started.getCount() == 0);
         context.close();
         assertFalse(Thread.interrupted(), "the executor waited until the test's timeout");
+    }
+
+    static class Audit implements DisposableBean {
+        private final List<String> entries = new CopyOnWriteArrayList<>();
+
+        @EventListener
+        public void write(String entry) {
+            entries.add(entry);
+        }
+
+        @Override
+        public void destroy() {
+            write("closed");
+        }
+    }
+
+    /** Spring records no dependency on the audit for any of these calls. */
+    static class AuditedSecrets implements DisposableBean {
+        @Autowired private ApplicationEventPublisher events;
+        @Autowired private ObjectProvider<Audit> provider;
+        @Autowired @Lazy private Audit lazy;
+
+        @Override
+        public void destroy() {
+            events.publishEvent("event");
+            provider.getObject().write("provider");
+            lazy.write("lazy");
+        }
+    }
+
+    static class FactoryBesideSecrets {
+        @Autowired AuditedSecrets secrets;
+
+        @Bean
+        LettuceConnectionFactory factory(@Value("${spring.redis.port}") int port) {
+            return new LettuceConnectionFactory(ServerProcess.HOST, port);
+        }
+    }
+
+    @Test
+    void aDestroyMethodOfTheFactorysDependencyReachesOlderBeans() {
+        start(Audit.class, AuditedSecrets.class, FactoryBesideSecrets.class, Export.class);
+        Audit audit = context.getBean(Audit.class);
+        context.close();
+        assertEquals(List.of("event", "provider", "lazy", "closed"), audit.entries);
+    }
+
+    static class FactoryThatStopsWork implements DisposableBean {
+        @Autowired private Work work;
+
+        @Bean
+        LettuceConnectionFactory factory(@Value("${spring.redis.port}") int port) {
+            return new LettuceConnectionFactory(ServerProcess.HOST, port);
+        }
+
+        @Override
+        public void destroy() {
+            work.ended.countDown();
+        }
+    }
+
+    @Test
+    void theFactorysConfigurationStopsATaskBeforeTheExecutorAwaitsIt() throws Exception {
+        start(OwnExecutor.class, FactoryThatStopsWork.class, Export.class);
+        context.getBean(Export.class).run(work);
+        waitUntil("the work starts", () -> work.started.getCount() == 0);
+        context.close();
+        assertFalse(Thread.interrupted(), "the executor waited until the test's timeout");
+    }
+
+    static class FactoryOfItsOwnClass {
+        @Bean
+        LettuceConnectionFactory factory(@Value("${spring.redis.port}") int port) {
+            return new LettuceConnectionFactory(ServerProcess.HOST, port);
+        }
+    }
+
+    @Test
+    void aJobReleasesItsLockWithTheApplicationsFactory() throws Exception {
+        start(OwnExecutor.class, FactoryOfItsOwnClass.class, Export.class);
+        assertExportOutlastsShutdown();
     }
 
     static class Flusher implements DisposableBean {

@@ -30,6 +30,10 @@ import java.util.stream.Stream;
  * the waiters, which would otherwise delay the shutdown.
  */
 public final class ShutdownOrder implements DisposableBean {
+    /** The packages of the beans behind Boot's connection factory, and of the Redis clients. */
+    private static final List<String> INFRASTRUCTURE =
+            List.of("org.springframework.", "io.micrometer.", "io.lettuce.", "redis.clients.");
+
     private final DefaultSingletonBeanRegistry beans;
 
     /** The beans through which the locks connect. */
@@ -59,12 +63,14 @@ public final class ShutdownOrder implements DisposableBean {
     @Override
     public void destroy() {
         Set<String> postponed = withDependencies(connections.stream());
-        Set<String> pinned = withDependencies(postponed.stream().filter(this::keepsItsPlace));
+        List<String> remaining = remainingBeans();
+        Set<String> pinned =
+                withDependencies(postponed.stream().filter(name -> keepsItsPlace(name, remaining)));
         postponed.removeAll(pinned);
 
         List<String> others = new ArrayList<>();
         Set<String> visited = new HashSet<>();
-        for (String name : remainingBeans()) {
+        for (String name : remaining) {
             if (pinned.contains(name)) {
                 // The connection factory depends on this bean, so it cannot be postponed further.
                 break;
@@ -124,12 +130,23 @@ public final class ShutdownOrder implements DisposableBean {
     /**
      * An executor's tasks use beans that it does not depend on. The destroy method of a bean that
      * has or calls an {@code @Async} method may submit a task, or stop one that an executor waits
-     * for. A connection factory's destroy method does neither.
+     * for. An application's destroy method may also reach an older bean through an event, an {@code
+     * ObjectProvider} or {@code @Lazy}, for which Spring has recorded no dependency. A connection
+     * factory's destroy method does none of this.
      */
-    private boolean keepsItsPlace(String name) {
-        Set<String> used =
-                connections.contains(name) ? Set.of(name) : withDependencies(Stream.of(name));
-        return used.stream().map(beans::getSingleton).anyMatch(ShutdownOrder::runsTasks);
+    private boolean keepsItsPlace(String name, List<String> disposable) {
+        if (connections.contains(name)) {
+            return runsTasks(beans.getSingleton(name));
+        }
+        return disposable.contains(name) && belongsToApplication(beans.getSingleton(name))
+                || withDependencies(Stream.of(name)).stream()
+                        .map(beans::getSingleton)
+                        .anyMatch(ShutdownOrder::runsTasks);
+    }
+
+    private static boolean belongsToApplication(Object bean) {
+        return bean != null
+                && INFRASTRUCTURE.stream().noneMatch(bean.getClass().getName()::startsWith);
     }
 
     private static boolean runsTasks(Object bean) {
