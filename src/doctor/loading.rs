@@ -9,6 +9,7 @@ use module_api::{Context, Value, call};
 use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
 use std::path::{self, Path, PathBuf};
 
 /// The names of our modules. Their released files are called `libredis_NAME`.
@@ -64,13 +65,23 @@ fn loaded_modules(ctx: Context<'_>) -> Vec<LoadedModule> {
 /// The name of the module in the file at `path`. `None` if the file is unknown: it could then be a renamed copy of one
 /// of our modules, or another release of it.
 fn module_name_at<'m>(path: &Path, loaded: &'m [LoadedModule]) -> Option<&'m str> {
-    let resolve = |path: &Path| fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-    let file = resolve(path);
-    if let Some(module) = loaded.iter().find(|module| resolve(&module.path) == file) {
+    if let Some(module) = loaded.iter().find(|module| same_file(&module.path, path)) {
         return Some(&module.name);
     }
     let stem = path.file_stem()?.to_str()?.strip_prefix("libredis_")?;
     OWN_MODULES.into_iter().find(|name| *name == stem)
+}
+
+/// Whether both paths lead to one file. If a path does not exist, the two are compared as text.
+///
+/// `fs::canonicalize` would crash Debian's Valkey. `realpath` allocates its result with the server's jemalloc, but Valkey
+/// loads modules with `RTLD_DEEPBIND`, so the module would pass that result to libc's `free`.
+fn same_file(one: &Path, other: &Path) -> bool {
+    let inode = |path| fs::metadata(path).map(|file| (file.dev(), file.ino()));
+    match (inode(one), inode(other)) {
+        (Ok(one), Ok(other)) => one == other,
+        _ => one == other,
+    }
 }
 
 /// The note must not contain "the loadmodule line of". Released versions of `redis-lock setup` look for those words to

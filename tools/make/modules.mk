@@ -1,8 +1,8 @@
 # Tests of the modules on more servers, in other server modes, and under faults.
 
 .PHONY: test-servers test-system test-long test-replicas test-configurations mode-io-threads mode-neighbour mode-tls
-.PHONY: mode-cluster test-sample sample-valkey sample-beyond-default sample-pairings valgrind torture histories crossed
-.PHONY: test-failover fuzz mutants
+.PHONY: mode-cluster test-sample sample-valkey sample-debian sample-beyond-default sample-pairings valgrind torture
+.PHONY: histories crossed test-failover fuzz mutants
 
 test-servers: servers ## Run the quick tests on the intermediate server versions
 	scripts/test server docs cli $(call on,quick)
@@ -38,9 +38,12 @@ mode-cluster: servers
 	scripts/test $(AS_CLUSTER)
 
 # What the gate adds to `make test`. The stages `full-servers` and `modes` of the long run have every pairing.
-test-sample: sample-valkey mode-neighbour sample-beyond-default sample-pairings ## Run a sample of the tests on other servers and in modes
+test-sample: sample-valkey sample-debian mode-neighbour sample-beyond-default sample-pairings ## Run a sample of the tests on other servers and in modes
 sample-valkey: servers
 	scripts/test server --on valkey-9.1 unsupported --after-default
+# Debian's Valkey has another allocator than the one that a module's calls of libc bind to. The doctor makes most of those calls.
+sample-debian: servers
+	scripts/test server -k operations::doctor --on valkey-8.1
 # The second selection is one test that gives half of its events to Redis, and half to Valkey.
 sample-beyond-default: servers
 	scripts/test cli system --on valkey-9.1 unsupported --beyond-default --or system -k failover::costs::events --on valkey-9.1
