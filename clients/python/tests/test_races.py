@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import redis
+from warm_up import open_one_connection
 
 from redis_lock_client import Lock, LockError, LockLost
 from redis_lock_client._adapter.connection import BlockingConnection
@@ -150,8 +151,7 @@ def test_a_connection_that_opens_during_a_failover_is_not_kept(client, before):
 
 @pytest.mark.parametrize("delay", [0, 0.06], ids=["quick", "slow"])
 def test_a_connection_that_is_lent_during_a_failover_is_not_kept(proxy, before, delay):
-    with Lock(redis.Redis("127.0.0.1", proxy.port), "k") as lock:
-        pass
+    lock = open_one_connection(redis.Redis("127.0.0.1", proxy.port))
     proxy.delay = delay
     has_sent = before(DirectSocket, "ask", lambda: fail_over(lock))
     lock.acquire()
@@ -171,8 +171,7 @@ def test_a_lent_connection_is_not_idle_for_a_second_caller(server, client, befor
 
     seen = []
     server.call("LOCK.ACQUIRE", "taken", "other", 60_000)
-    with Lock(client, "k") as lock:
-        pass
+    lock = open_one_connection(client)
     lock._session().transport._own_lanes[0]._is_near = is_near
     before(DirectSocket, "ask", meanwhile)
     assert lock.try_acquire()
