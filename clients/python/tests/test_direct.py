@@ -367,11 +367,8 @@ def test_workers_send_where_a_name_is_missing(server, client, workers, monkeypat
     # Workers send the first lock's requests in any case.
     for _ in range(2):
         workers.clear()
-        with Lock(client, "k"):
-            pass
-    assert set(workers[server.port]) == {"_send_pipeline"}
-    # A second worker that wakes up for the same request sends an empty pipeline.
-    assert workers[server.port].count("_send_pipeline") >= 2
+        open_one_connection(client)
+    assert workers[server.port] == ["_send_pipeline"] * 2
 
 
 def test_no_caller_blocks_on_a_socket_of_gevent(server, monkeypatch):
