@@ -10,6 +10,9 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import io.lettuce.core.RedisClient;
+import io.micrometer.core.instrument.MeterRegistry;
+import io.micrometer.core.instrument.logging.LoggingMeterRegistry;
+import io.micrometer.core.instrument.simple.SimpleMeterRegistry;
 
 import net.javacrumbs.shedlock.spring.annotation.EnableSchedulerLock;
 import net.javacrumbs.shedlock.spring.annotation.SchedulerLock;
@@ -334,6 +337,89 @@ class SpringShutdownTest {
         Audit audit = context.getBean(Audit.class);
         context.close();
         assertEquals(List.of("event", "provider", "lazy", "closed"), audit.entries);
+    }
+
+    static class AuditedFactory {
+        @Bean
+        LettuceConnectionFactory factory(
+                @Value("${spring.redis.port}") int port, @Lazy Audit audit) {
+            return new LettuceConnectionFactory(ServerProcess.HOST, port) {
+                @Override
+                public void destroy() {
+                    audit.write("factory");
+                    super.destroy();
+                }
+            };
+        }
+    }
+
+    @Test
+    void aDestroyMethodOfAFactorySubclassReachesOlderBeans() {
+        start(Audit.class, AuditedFactory.class, Export.class);
+        Audit audit = context.getBean(Audit.class);
+        context.close();
+        assertEquals(List.of("factory", "closed"), audit.entries);
+    }
+
+    static class PushedMeters {
+        @Bean
+        MeterRegistry meters(ObjectProvider<Audit> audits) {
+            MeterRegistry meters = new LoggingMeterRegistry();
+            meters.gauge("audit", audits.getObject(), audit -> audit.entries.add("read") ? 1 : 0);
+            return meters;
+        }
+    }
+
+    static class FactoryBesideMeters {
+        @Bean
+        @DependsOn("meters")
+        LettuceConnectionFactory factory(@Value("${spring.redis.port}") int port) {
+            return new LettuceConnectionFactory(ServerProcess.HOST, port);
+        }
+    }
+
+    @Test
+    void aPushRegistryThatTheFactoryDependsOnReadsNoDestroyedBean() {
+        start(Audit.class, PushedMeters.class, FactoryBesideMeters.class, Export.class);
+        Audit audit = context.getBean(Audit.class);
+        context.close();
+        assertEquals("read", audit.entries.get(0));
+        assertEquals("closed", audit.entries.get(audit.entries.size() - 1));
+    }
+
+    static class SimpleMeters {
+        @Bean
+        MeterRegistry meters() {
+            return new SimpleMeterRegistry();
+        }
+    }
+
+    @Test
+    void aJobReleasesItsLockIfTheFactorysRegistryPushesNothing() throws Exception {
+        start(OwnExecutor.class, SimpleMeters.class, FactoryBesideMeters.class, Export.class);
+        assertExportOutlastsShutdown();
+    }
+
+    @Test
+    void dependingOnTheFactoryCoversAFactorySubclass() throws Exception {
+        startWithDependentExecutor(AuditedFactory.class);
+        assertExportOutlastsShutdown();
+    }
+
+    @Test
+    void dependingOnTheFactoryCoversAPushRegistry() throws Exception {
+        startWithDependentExecutor(PushedMeters.class, FactoryBesideMeters.class);
+        assertExportOutlastsShutdown();
+    }
+
+    private void startWithDependentExecutor(Class<?>... factory) {
+        context.registerBean(
+                "taskExecutor",
+                ThreadPoolTaskExecutor.class,
+                OwnExecutor::taskExecutor,
+                definition -> definition.setDependsOn("factory"));
+        context.register(factory);
+        start(Audit.class, Export.class);
     }
 
     static class FactoryThatStopsWork implements DisposableBean {

@@ -34,6 +34,10 @@ public final class ShutdownOrder implements DisposableBean {
     private static final List<String> INFRASTRUCTURE =
             List.of("org.springframework.", "io.micrometer.", "io.lettuce.", "redis.clients.");
 
+    /** A name, because Micrometer is optional. */
+    private static final String PUSH_REGISTRY =
+            "io.micrometer.core.instrument.push.PushMeterRegistry";
+
     private final DefaultSingletonBeanRegistry beans;
 
     /** The beans through which the locks connect. */
@@ -131,22 +135,30 @@ public final class ShutdownOrder implements DisposableBean {
      * An executor's tasks use beans that it does not depend on. The destroy method of a bean that
      * has or calls an {@code @Async} method may submit a task, or stop one that an executor waits
      * for. An application's destroy method may also reach an older bean through an event, an {@code
-     * ObjectProvider} or {@code @Lazy}, for which Spring has recorded no dependency. A connection
-     * factory's destroy method does none of this.
+     * ObjectProvider} or {@code @Lazy}, for which Spring has recorded no dependency. The destroy
+     * methods of Spring's own connection factories do none of this.
      */
     private boolean keepsItsPlace(String name, List<String> disposable) {
-        if (connections.contains(name)) {
-            return runsTasks(beans.getSingleton(name));
+        if (disposable.contains(name) && runsApplicationCode(beans.getSingleton(name))) {
+            return true;
         }
-        return disposable.contains(name) && belongsToApplication(beans.getSingleton(name))
-                || withDependencies(Stream.of(name)).stream()
-                        .map(beans::getSingleton)
-                        .anyMatch(ShutdownOrder::runsTasks);
+        Set<String> used =
+                connections.contains(name) ? Set.of(name) : withDependencies(Stream.of(name));
+        return used.stream().map(beans::getSingleton).anyMatch(ShutdownOrder::runsTasks);
     }
 
-    private static boolean belongsToApplication(Object bean) {
-        return bean != null
-                && INFRASTRUCTURE.stream().noneMatch(bean.getClass().getName()::startsWith);
+    private static boolean runsApplicationCode(Object bean) {
+        if (bean == null || bean instanceof BootFactory) {
+            return false;
+        }
+        return INFRASTRUCTURE.stream().noneMatch(bean.getClass().getName()::startsWith)
+                || isPushRegistry(bean.getClass());
+    }
+
+    /** Such a registry reads the application's gauges once more when it closes. */
+    private static boolean isPushRegistry(Class<?> type) {
+        return type != null
+                && (PUSH_REGISTRY.equals(type.getName()) || isPushRegistry(type.getSuperclass()));
     }
 
     private static boolean runsTasks(Object bean) {
