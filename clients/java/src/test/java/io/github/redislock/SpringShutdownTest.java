@@ -11,6 +11,7 @@ import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import io.lettuce.core.RedisClient;
 import io.micrometer.core.instrument.MeterRegistry;
+import io.micrometer.core.instrument.composite.CompositeMeterRegistry;
 import io.micrometer.core.instrument.logging.LoggingMeterRegistry;
 import io.micrometer.core.instrument.simple.SimpleMeterRegistry;
 
@@ -385,6 +386,45 @@ class SpringShutdownTest {
         context.close();
         assertEquals("read", audit.entries.get(0));
         assertEquals("closed", audit.entries.get(audit.entries.size() - 1));
+    }
+
+    /** Like StatsD's registry, it pushes without being a {@code PushMeterRegistry}. */
+    static class FlushingRegistry extends SimpleMeterRegistry {
+        @Override
+        public void close() {
+            get("audit").gauge().value();
+            super.close();
+        }
+    }
+
+    static class FlushingComposite {
+        @Bean
+        MeterRegistry meters(ObjectProvider<Audit> audits) {
+            MeterRegistry meters = new CompositeMeterRegistry().add(new FlushingRegistry());
+            meters.gauge("audit", audits.getObject(), audit -> audit.entries.add("read") ? 1 : 0);
+            return meters;
+        }
+    }
+
+    @Test
+    void aChildOfTheFactorysCompositeRegistryReadsNoDestroyedBean() {
+        start(Audit.class, FlushingComposite.class, FactoryBesideMeters.class, Export.class);
+        Audit audit = context.getBean(Audit.class);
+        context.close();
+        assertEquals(List.of("read", "closed"), audit.entries);
+    }
+
+    static class SimpleComposite {
+        @Bean
+        MeterRegistry meters() {
+            return new CompositeMeterRegistry().add(new SimpleMeterRegistry());
+        }
+    }
+
+    @Test
+    void aJobReleasesItsLockIfTheFactorysCompositeRegistryPushesNothing() throws Exception {
+        start(OwnExecutor.class, SimpleComposite.class, FactoryBesideMeters.class, Export.class);
+        assertExportOutlastsShutdown();
     }
 
     static class SimpleMeters {

@@ -10,6 +10,7 @@ import org.springframework.data.redis.connection.RedisConnectionFactory;
 import org.springframework.scheduling.TaskScheduler;
 import org.springframework.scheduling.annotation.AsyncAnnotationAdvisor;
 import org.springframework.scheduling.concurrent.ExecutorConfigurationSupport;
+import org.springframework.util.ClassUtils;
 
 import java.util.ArrayList;
 import java.util.Collections;
@@ -34,9 +35,10 @@ public final class ShutdownOrder implements DisposableBean {
     private static final List<String> INFRASTRUCTURE =
             List.of("org.springframework.", "io.micrometer.", "io.lettuce.", "redis.clients.");
 
-    /** A name, because Micrometer is optional. */
-    private static final String PUSH_REGISTRY =
-            "io.micrometer.core.instrument.push.PushMeterRegistry";
+    private static final boolean HAS_MICROMETER =
+            ClassUtils.isPresent(
+                    "io.micrometer.core.instrument.MeterRegistry",
+                    ShutdownOrder.class.getClassLoader());
 
     private final DefaultSingletonBeanRegistry beans;
 
@@ -152,13 +154,7 @@ public final class ShutdownOrder implements DisposableBean {
             return false;
         }
         return INFRASTRUCTURE.stream().noneMatch(bean.getClass().getName()::startsWith)
-                || isPushRegistry(bean.getClass());
-    }
-
-    /** Such a registry reads the application's gauges once more when it closes. */
-    private static boolean isPushRegistry(Class<?> type) {
-        return type != null
-                && (PUSH_REGISTRY.equals(type.getName()) || isPushRegistry(type.getSuperclass()));
+                || HAS_MICROMETER && MeterRegistries.mayReadGaugesOnClose(bean);
     }
 
     private static boolean runsTasks(Object bean) {
