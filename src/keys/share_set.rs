@@ -138,8 +138,9 @@ fn share_of(set: &KeyView<'_>, owner: Owner<'_>, now: UnixMillis) -> Option<(Dea
     let (deadline, permits) = if let Some(deadline) = share::deadline_of_score(score) {
         (deadline, Permits::ONE)
     } else {
-        // Go by the first permit, not by the summary. Expired permits are removed in order, so the share is whole if
-        // that one is left. A summary can outlive its permits, and look valid to a server whose clock is behind.
+        // Go by the first permit, not by the `MultiPermitShare`. Expired permits are removed in order, so the share is
+        // whole if that one is left. A `MultiPermitShare` can outlive its permits, and look valid to a server whose
+        // clock is behind.
         let permits = MultiPermitShare::of_score(score)?.permits;
         let first = share::permit_members(token_of(set, owner)?, permits).next()?;
         (share::deadline_of_score(set.score(&first)?)?, permits)

@@ -1,5 +1,5 @@
 //! Tests in which a primary loses its replicas and gets one back. If that replica may have followed another primary
-//! meanwhile, it is called a *stranger*, and the primary starts a quiet time, in which it grants no new locks.
+//! meanwhile, it is called *untrusted*, and the primary starts a quiet time, in which it grants no new locks.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -183,9 +183,9 @@ on_servers! {
         servers.cut();
         let old = &servers.old;
         old.call("CLIENT KILL TYPE replica");
-        let mut stranger = old.replication_stream();
+        let mut untrusted = old.replication_stream();
         wait_until("the primary to distrust it", || {
-            stranger.acknowledge(old.info_number("replication", "master_repl_offset"));
+            untrusted.acknowledge(old.info_number("replication", "master_repl_offset"));
             let reply = old.call("LOCK.ACQUIRE k b 1000");
             assert!(matches!(reply.error_code(), Some("NOREPLICAS" | "QUIET")), "{reply:?}");
             old.info_number("lock", "lock_quiet_reason") == MAY_BE_REPLACED
