@@ -22,14 +22,12 @@ impl SetClock {
     pub fn new() -> Self {
         let dir = TempDir::with_prefix("redis-lock-").expect("a temporary directory");
         preload::build(dir.path(), "set_clock", include_str!("set_clock.c"));
-        let file = File::create(dir.path().join("ahead")).expect("a file for a clock");
-        let clock = Self {
+        let file = File::create_new(dir.path().join("ahead")).expect("a file for a clock");
+        file.set_len(24).expect("room for a clock");
+        Self {
             dir: Arc::new(dir),
             file: Arc::new(file),
-        };
-        clock.set_ahead(0);
-        clock.set_server_monotonic_ahead(0);
-        clock
+        }
     }
 
     /// Sets the offset in milliseconds. A negative value puts the clock behind.
@@ -39,9 +37,12 @@ impl SetClock {
         written.expect("a clock to set");
     }
 
-    /// Sets the offset of the server's own monotonic clock, in milliseconds. Modules that ask the system are not
-    /// affected. Nor is a server that counts processor ticks, such as Valkey 9.1.
+    /// Sets the offset of a running server's own monotonic clock, in milliseconds. The system's is not affected.
     pub fn set_server_monotonic_ahead(&self, ms: i64) {
+        let mut is_wrapped = [0; 8];
+        let read = self.file.read_exact_at(&mut is_wrapped, 16);
+        read.expect("a clock to read");
+        assert_ne!(is_wrapped, [0; 8], "no server exports getMonotonicUs");
         let nanos = ms * 1_000_000;
         let written = self.file.write_all_at(&nanos.to_ne_bytes(), 8);
         written.expect("a clock to set");

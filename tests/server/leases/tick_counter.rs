@@ -1,0 +1,57 @@
+//! Jumps of the server's own monotonic clock, which can be a raw processor counter (valkey#4691).
+
+use testkit::quorum_locking::take;
+use testkit::waiters::LONG;
+use testkit::{Quorum, Server, SetClock, on_every_server, unix_millis, wait_until};
+
+/// Longer than any quiet time, wait or test here.
+const JUMP_MS: i64 = 3_600_000;
+
+/// A jump ahead, and then one back. A negative offset could take the counter of a new machine below zero.
+const OFFSETS_MS: [i64; 2] = [JUMP_MS, 0];
+
+on_every_server! {
+    fn counter_jump_neither_shortens_nor_extends_the_quiet_time(flavour) needs(own_config) {
+        let clock = SetClock::new();
+        let server = Server::build(flavour).without_follower().clock(&clock).config("lock.max-ttl", "600000").start();
+        let quiet_ms = || server.info_number("lock", "lock_quiet_ms");
+        for offset in OFFSETS_MS {
+            let before = quiet_ms();
+            clock.set_server_monotonic_ahead(offset);
+            assert_eq!(server.call("LOCK.ACQUIRE k o 1000").error_code(), Some("QUIET"));
+            assert!((300_000..=before).contains(&quiet_ms()), "{offset}");
+        }
+    }
+
+    fn watchdog_keeps_renewing_after_a_counter_jump(flavour) needs(own_config) {
+        let clock = SetClock::new();
+        let server = Server::build(flavour).without_follower().clock(&clock).start();
+        let mut holder = server.raw();
+        let token = holder.call("LOCK.ACQUIRE k o 3000 WATCHDOG").as_int();
+        for offset in OFFSETS_MS {
+            clock.set_server_monotonic_ahead(offset);
+            // Send nothing meanwhile, so that only the module's timer can wake the server.
+            let deadline = server.deadline("k");
+            wait_until("the present lease to end", || unix_millis() > deadline + 1);
+            assert!(server.call("LOCK.ACQUIRE k rival 1000").is_nil(), "{offset}");
+        }
+        assert_eq!(*holder.call("LOCK.INFO k").field("token"), token);
+    }
+
+    fn counter_jump_does_not_end_a_wait_at_the_coordinator(flavour) needs(own_config) {
+        let clock = SetClock::new();
+        let quorum = Quorum::start_all([Server::build(flavour).without_follower().aof().clock(&clock)]);
+        let token = take(&quorum[0], "o");
+        let mut waiter = quorum[0].raw();
+        waiter.send(("LOCK.QACQUIRE", "k", "w", LONG, "BLOCK", JUMP_MS / 2));
+        quorum[0].wait_for_blocked(1);
+        for offset in OFFSETS_MS {
+            clock.set_server_monotonic_ahead(offset);
+            // This timeout shows that the coordinator's timer has fired since the jump.
+            assert!(quorum[0].call(("LOCK.QACQUIRE", "k", "x", LONG, "BLOCK", 200)).is_nil());
+            assert!(!waiter.has_reply(), "{offset}");
+        }
+        assert_eq!(quorum[0].call("LOCK.QRELEASE k o"), 1);
+        assert!(waiter.read().items()[0].as_int() > token);
+    }
+}
