@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+from unittest import SkipTest
 
 from host_shell import HostShell
 from upgrade import LAST
@@ -182,17 +183,17 @@ def verdicts_match_restarts(options, flavour):
             assert (verdict, refusal) == (has_lost, has_lost), (rules, advice)
 
 
-def is_affected(shell):
+def need_affected_server(shell):
     fields = shell.server.info("server")
     version = tuple(map(int, fields["redis_version"].split(".")))
-    return version < (8, 6)
+    if version >= (8, 6):
+        raise SkipTest("a server that replays its AOF as the default user")
 
 
 def repair_default_user(options, flavour):
     for has_acl_file in (False, True):
         with host(options, flavour, *DURABLE, "user default off") as shell:
-            if not is_affected(shell):
-                return
+            need_affected_server(shell)
             if has_acl_file:
                 users = shell.server.home / "users.acl"
                 users.write_bytes(b"\n".join(shell.server.call("ACL", "LIST")))
@@ -233,8 +234,7 @@ def repair_after_lossy_restart(options, flavour):
 def unsaved_rights_with_dir_on_command_line(options, flavour):
     """A relative aclfile is in the server's real folder, and not in the one that its file names."""
     with host(options, flavour, *DURABLE) as shell:
-        if not is_affected(shell):
-            return
+        need_affected_server(shell)
         folder = shell.server.home / "instance"
         folder.mkdir()
         (folder / "users.acl").write_text("user default off\nuser admin on >admin ~* &* +@all\n")
@@ -250,8 +250,7 @@ def unsaved_rights_with_dir_on_command_line(options, flavour):
 def unsaved_rights_in_included_file(options, flavour):
     line = "'User' 'default' off ~* +@read"
     with host(options, flavour, *DURABLE) as shell:
-        if not is_affected(shell):
-            return
+        need_affected_server(shell)
         included = shell.server.home / "users.conf"
         included.write_text(line)
         shell.server.add_line(f'include "{included}"')
@@ -268,8 +267,7 @@ def unsaved_rights_in_included_file(options, flavour):
 
 def default_user_that_is_on(options, flavour):
     with host(options, flavour, *DURABLE, "user default on nopass ~* +@all -@dangerous") as shell:
-        if not is_affected(shell):
-            return
+        need_affected_server(shell)
         assert "WARNING: The default user may not run FLUSHALL" in doctor(shell, 0)
         shell.server.call("FLUSHDB")
         doctor(shell, 0)

@@ -8,6 +8,7 @@ import shlex
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
+from unittest import SkipTest
 
 from load import Load, connect
 from support import DATA, deployed, has_data, is_primary, redis_lock, store_data
@@ -188,7 +189,7 @@ def open_slots(options, flavour):
 def slot_open_on_replica(options, flavour):
     """Only Valkey replicates CLUSTER SETSLOT, and does so before the primary applies it."""
     if "valkey" not in flavour:
-        return
+        raise SkipTest("Valkey")
     with deployed(Sharded, flavour, is_secured=True, first_slot=SLOT + 1, replicas=1) as cluster:
         (target, replica), source = cluster.servers, cluster.processes[-1]
         for node in cluster.processes[-2:]:

@@ -9,6 +9,7 @@ import time
 import zlib
 from functools import partial
 from pathlib import Path
+from unittest import SkipTest
 
 import addresses
 import advice
@@ -228,6 +229,9 @@ def run_case(options, case):
     started = time.monotonic()
     try:
         result = {*(test(options, *arguments) or []), *runbook.followed}
+    except SkipTest as need:
+        print(f"left out: {describe(case)}, which needs {need}", flush=True)
+        return set()
     except Exception as error:
         result = Raised.of(error)
         print(result.output)

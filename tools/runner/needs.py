@@ -24,6 +24,8 @@ FEATURES = {
     "dual_channel": ("valkey-8.0",),
     # CLUSTER SHARDS never returns while two nodes are listed as each other's replica.
     "endless_shards": ("redis-7.2",),
+    # Valkey votes for a manual failover at any time.
+    "failover_vote_limit": ("redis-7.0",),
     # Valkey loads modules in a way that bypasses LD_PRELOAD.
     "fake_resolver": ("redis-7.0",),
     "filter_client_id": ("redis-7.2", "valkey-7.2"),
@@ -32,7 +34,7 @@ FEATURES = {
     "vector_sets": ("redis-8.0",),
 }
 NEEDS = {need for _, unmet in MODES.values() for need in unmet}
-NEEDS |= {"tls", "first_release", "no_indexer", "unsupported_server", *FEATURES}
+NEEDS |= {"tls", "debug_build", "first_release", "no_indexer", "unsupported_server", *FEATURES}
 
 
 def active_modes(named: list[str]) -> frozenset[str]:

@@ -82,6 +82,7 @@ def default_can_run(test: str) -> bool:
 def make_plan(arguments: argparse.Namespace, servers: list[str]) -> Plan:
     stand_in = choose_stand_in(arguments, servers)
     modes = active_modes(arguments.mode)
+    unmet_by_build = {"debug_build"} if arguments.release else set()
     plan = Plan(servers)
     for binary in build(arguments.suites, arguments.release):
         if binary.suite not in arguments.suites:
@@ -92,7 +93,7 @@ def make_plan(arguments: argparse.Namespace, servers: list[str]) -> Plan:
                 continue
             if arguments.beyond_default and default_can_run(test):
                 continue
-            if lacking := needs_of(test) & unmet_needs(server, modes):
+            if lacking := needs_of(test) & (unmet_needs(server, modes) | unmet_by_build):
                 plan.left_out[min(lacking)] += 1
             else:
                 plan.tests.setdefault(binary, []).append(test)

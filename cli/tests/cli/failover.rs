@@ -287,11 +287,7 @@ on_servers! {
 on_servers! {
     [redis_7_0]
 
-    fn cluster_failover_that_times_out_succeeds_after_the_advised_wait(flavour) needs(own_config) {
-        // Valkey votes for a manual failover at any time.
-        if !flavour.is_redis() {
-            return;
-        }
+    fn cluster_failover_that_times_out_succeeds_after_the_advised_wait(flavour) needs(own_config, failover_vote_limit) {
         let mut cluster = Cluster::start(flavour);
         for _ in 0..2 {
             cluster.fail_over(0);

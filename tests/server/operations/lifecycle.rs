@@ -303,16 +303,16 @@ on_every_server! {
         }
     }
 
+    fn only_a_debug_build_has_lock_debug(flavour) {
+        let reply = Server::start(flavour).call("LOCK.DEBUG");
+        assert_eq!(reply.as_text().starts_with("ERR unknown command"), !cfg!(debug_assertions), "{reply:?}");
+    }
+
     /// A panic in a command becomes an error reply and a log line. The panic message must not be used as a format
     /// string, or its `%n` would crash the server.
-    fn panic_is_logged_and_returned_as_an_error(flavour) {
+    fn panic_is_logged_and_returned_as_an_error(flavour) needs(debug_build) {
         // The test counts log lines, and a replica would add some.
         let server = Server::build(flavour).without_follower().start();
-        if !cfg!(debug_assertions) {
-            let reply = server.call("LOCK.DEBUG PANIC");
-            assert!(reply.as_text().starts_with("ERR unknown command"), "{reply:?}");
-            return;
-        }
         fill(&server);
         let token = server.call("LOCK.INFO held").field("token").as_int();
         let mut waiter = server.raw();
