@@ -105,7 +105,7 @@ lint: ## Run every formatter, linter and type checker, and check licences
 	python3 benches/run.py --check
 	scripts/import-cycles src cli/src $(filter-out crates/testkit/src,$(wildcard crates/*/src))
 	.tools/hadolint --failure-threshold info packaging/docker/Dockerfile
-	.tools/cargo-deny --locked check licenses bans sources
+	.tools/cargo-deny --locked --workspace check licenses bans sources
 
 # TARGETS="aarch64-unknown-linux-gnu x86_64-unknown-linux-musl" packs for other machines than this one.
 package: ## Build the deb, the rpm and the tarball in dist/

@@ -13,7 +13,7 @@ check-oldest-rust: ## Check the workspace and the Rust package with the oldest s
 # By itself, because the list of faults is fetched anew each time, which takes the internet.
 advisories: ## Check dependencies for security advisories
 	scripts/install-deps --lint
-	.tools/cargo-deny --locked check advisories
+	.tools/cargo-deny --locked --workspace check advisories
 
 lint-package: ## Lint the files under packaging/ and .github/
 	scripts/install-deps --lint
