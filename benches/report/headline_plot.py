@@ -56,7 +56,7 @@ def free_panel(found: list[Standing], rows: dict[str, int]) -> Iterator[str]:
 
 
 def wait_panel(found: list[Standing], rows: dict[str, int]) -> Iterator[str]:
-    yield text(WAIT_X, TOP - 26, "100 clients want one lock, over a network", bold=True)
+    yield text(WAIT_X, TOP - 26, "100 clients want one lock, over a simulated network", bold=True)
     yield text(WAIT_X, TOP - 10, "The longest wait, on one scale: shorter is better", colour=FAINT)
     longest = max((max(one.ours.value, one.theirs.value) for one in found), default=1)
     scale = WAIT_WIDTH / longest

@@ -13,7 +13,7 @@ FOLDER = ROOT / "docs/benchmarks"
 END = "<!-- end -->"
 
 CONTENDED_PLOTS = {
-    "network": "Network: 100 clients in 10 processes, 0.5 ms each way, holds of 1 ms",
+    "network": "Simulated network: 100 clients in 10 processes, 0.5 ms each way, holds of 1 ms",
     "loopback": "Loopback: 8 clients in 8 processes, no work under the lock",
 }
 FREE_PLOT = "Free, in acquisitions a second: one process on loopback, a lock for each caller"
