@@ -53,6 +53,7 @@ jobs:
       - run: make package TARGETS="$TARGETS"
         env:
           TARGETS: ${{ matrix.targets }}
+          REDIS_LOCK_STRICT_NOTICES: "1"
       - run: make test-package
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:

@@ -15,7 +15,7 @@ FROM rust:1.88-bookworm AS build
 # The version of libclang is that of Debian 12; the bindings do not depend on it.
 # hadolint ignore=DL3008
 RUN apt-get update \
-  && apt-get install --yes --no-install-recommends libclang-dev \
+  && apt-get install --yes --no-install-recommends libclang-dev python3 \
   && rm -rf /var/lib/apt/lists/*
 WORKDIR /source
 COPY . .
@@ -28,12 +28,15 @@ RUN cargo build --release --locked \
   && install -D -t /out/share packaging/docker/entrypoint \
   && install -m 644 -t /out/share packaging/quorum.conf \
   && install -m 644 -t /out packaging/docker/lock.conf \
+  && python3 scripts/collect-notices /out/doc/licenses \
+  && install -m 644 -t /out/doc LICENSE \
   && sed -i 's/\r$//' /out/share/* /out/lock.conf
 
 # Adds files and nothing else, so the base keeps its entry point, command, user and modules.
 FROM ${BASE} AS addon
 COPY --from=build /out/modules/ /usr/lib/redis/modules/
 COPY --from=build /out/bin/ /usr/local/bin/
+COPY --from=build /out/doc/ /usr/share/doc/redis-lock/
 # The server must be able to load the module. The second module does not exist, which ends the server.
 # hadolint ignore=DL4006
 RUN trial=$(mktemp -d) \
@@ -52,6 +55,7 @@ RUN trial=$(mktemp -d) \
 FROM redis:8.2 AS redis
 COPY --from=build /out/modules/ /usr/lib/redis/modules/
 COPY --from=build /out/bin/ /usr/local/bin/
+COPY --from=build /out/doc/ /usr/share/doc/redis-lock/
 COPY --from=build /out/share/ /usr/share/redis-lock/
 # The image loads its own modules by arguments, so that a server that has written its configuration
 # would load them twice and not start again. A server for locks needs none of them.
@@ -66,6 +70,7 @@ CMD ["redis-server"]
 FROM valkey/valkey:8.1 AS valkey
 COPY --from=build /out/modules/ /usr/lib/redis/modules/
 COPY --from=build /out/bin/ /usr/local/bin/
+COPY --from=build /out/doc/ /usr/share/doc/redis-lock/
 COPY --from=build /out/share/ /usr/share/redis-lock/
 RUN install -d -o valkey -g valkey /usr/local/etc/valkey
 COPY --from=build --chown=valkey:valkey /out/lock.conf /usr/local/etc/valkey/valkey.conf

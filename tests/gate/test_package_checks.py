@@ -32,6 +32,8 @@ class Tarball(unittest.TestCase):
         for name in ("before-stop.conf", "quorum.conf", "redis-lock.1"):
             shutil.copy(ROOT / "packaging" / name, self.tree)
         (self.tree / "README.md").write_text("[The licence](./LICENSE)\n")
+        (self.tree / "licenses").mkdir()
+        (self.tree / "licenses/third-party.txt").write_text("notices")
         self.mock("rustc", f"echo host: {MACOS}")
         # macOS has no such program.
         self.mock("timeout", "exit 127")
@@ -88,6 +90,10 @@ class Tarball(unittest.TestCase):
     def test_missing_module_is_refused(self):
         (self.tree / "libredis_quorum.dylib").unlink()
         self.assert_refused("lacks libredis_quorum.dylib")
+
+    def test_missing_notices_are_refused(self):
+        (self.tree / "licenses/third-party.txt").unlink()
+        self.assert_refused("lacks licenses/third-party.txt")
 
     def test_script_without_its_shared_part_is_refused(self):
         (self.tree / "scripts/common.bash").unlink()

@@ -26,7 +26,7 @@ def fetch_debian(archive):
         options = ["--variant=minbase", "--include=libssl3"]
         run("debootstrap", *options, "bookworm", root, *mirrors[:1], timeout=1800)
         download = "apt-get install --yes --no-install-recommends --download-only"
-        packages = "gcc libc6-dev libclang-dev tini busybox-static"
+        packages = "gcc libc6-dev libclang-dev python3 tini busybox-static"
         for command in ("apt-get clean", "apt-get update", f"{download} {packages}"):
             run("chroot", root, *command.split(), timeout=1800)
         (root / "etc/apt/apt.conf.d/90offline").write_text('Acquire::Retries "0";\n')
