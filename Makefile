@@ -99,6 +99,7 @@ lint: ## Run every formatter, linter and type checker, and check licences
 	cargo fmt --all --check
 	scripts/lint
 	cargo clippy --workspace --all-targets --locked -- -D warnings
+	RUSTDOCFLAGS="-D rustdoc::broken_intra_doc_links" cargo doc --workspace --no-deps --document-private-items --locked
 	cargo fmt --manifest-path tests/interop/rslock/Cargo.toml --check
 	cargo fmt --manifest-path benches/clients/rust/Cargo.toml --check
 	scripts/fuzz --lint
