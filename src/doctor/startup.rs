@@ -162,11 +162,19 @@ fn expand_include_pattern(pattern: &Path) -> Vec<PathBuf> {
     let mut paths: Vec<PathBuf> = entries
         .flatten()
         .map(|entry| entry.file_name().to_string_lossy().into_owned())
-        .filter(|name| !name.starts_with('.') && name.starts_with(start) && name.ends_with(end))
+        .filter(|name| matches_wildcard(name, start, end))
         .map(|name| pattern.with_file_name(name))
         .collect();
     paths.sort();
     paths
+}
+
+/// Whether a file name matches `start*end`. As in the server, `*` does not match the dot that begins a hidden name.
+fn matches_wildcard(name: &str, start: &str, end: &str) -> bool {
+    (!name.starts_with('.') || start.starts_with('.'))
+        && name
+            .strip_prefix(start)
+            .is_some_and(|rest| rest.ends_with(end))
 }
 
 /// Splits a configuration line into words, and removes their quotes. Escape sequences are not decoded, since the values
@@ -192,6 +200,15 @@ mod tests {
     #[test]
     fn quotes_keep_a_word_together() {
         assert_eq!(split_words(" a  \"b c\"\t'' 'd"), ["a", "b c", "", "d"]);
+    }
+
+    #[test]
+    fn include_matches_hidden_files_only_if_the_pattern_begins_with_a_dot() {
+        assert!(matches_wildcard(".lock.conf", ".", ".conf"));
+        assert!(matches_wildcard(".lock.conf", ".lock", ""));
+        assert!(matches_wildcard("lock.conf", "", ".conf"));
+        assert!(!matches_wildcard(".lock.conf", "", ".conf"));
+        assert!(!matches_wildcard(".conf", ".", ".conf"));
     }
 
     #[test]

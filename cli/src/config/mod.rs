@@ -8,6 +8,7 @@ use crate::connect::{Address, Node};
 use crate::deployment::Info;
 use crate::host::{Process, is_same_file};
 use crate::text::shown;
+use std::ffi::OsStr;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -58,13 +59,33 @@ pub(crate) struct Config {
     /// The running server's working directory. If the directory in which the server was started is unknown, this
     /// replaces any relative `dir`.
     known_dir: Option<PathBuf>,
+    /// The folder and the command line with which the server is started.
+    start: PathBuf,
+    arguments: Vec<String>,
+    /// The function that expands the wildcards of an `include`.
+    expand: Expand,
     includes: usize,
 }
+
+type Expand = fn(&Path, &str) -> Vec<PathBuf>;
 
 impl Config {
     /// Reads the configuration of a server that is started in the folder `start`, with the command line `arguments`.
     pub(crate) fn read(path: &Path, start: &Path, arguments: &[String]) -> Self {
-        Self::read_from(path, start, None, arguments)
+        Self::read_from(path, start, None, arguments, matching)
+    }
+
+    /// Reads the configuration again, with the hidden files that a pattern such as `.*.conf` includes. Only warnings
+    /// use those files, so that exit statuses and edits do not depend on them.
+    pub(crate) fn with_hidden_files(&self) -> Self {
+        let dir = self.known_dir.as_deref();
+        Self::read_from(
+            &self.path,
+            &self.start,
+            dir,
+            &self.arguments,
+            matching_with_hidden,
+        )
     }
 
     fn read_from(
@@ -72,6 +93,7 @@ impl Config {
         start: &Path,
         known_dir: Option<&Path>,
         arguments: &[String],
+        expand: Expand,
     ) -> Self {
         let mut config = Self {
             path: path.to_owned(),
@@ -80,6 +102,9 @@ impl Config {
             dir: start.to_owned(),
             faults: Vec::new(),
             known_dir: known_dir.map(Path::to_owned),
+            start: start.to_owned(),
+            arguments: arguments.to_vec(),
+            expand,
             includes: 0,
         };
         config.add_file(path, Origin::MainFile);
@@ -97,7 +122,7 @@ impl Config {
     /// directory of the running server. If that gives faults, or `dir` is `None`, assumes the directory that contains
     /// `path`.
     pub(crate) fn read_guessing(path: &Path, dir: Option<&Path>, arguments: &[String]) -> Self {
-        let from = |start| Self::read_from(path, start, dir, arguments);
+        let from = |start| Self::read_from(path, start, dir, arguments, matching);
         let from_dir = dir.map(from).filter(|config| config.faults.is_empty());
         from_dir.unwrap_or_else(|| from(path.parent().unwrap_or(path)))
     }
@@ -314,7 +339,7 @@ impl Config {
         if !pattern.text().contains(['*', '?', '[']) {
             return self.add_file(&self.dir.join(pattern.path()), Origin::IncludedFile);
         }
-        let paths = matching(&self.dir, &pattern.text());
+        let paths = (self.expand)(&self.dir, &pattern.text());
         for pair in paths.windows(2) {
             if let [first, second] = pair
                 && run_together(first, second)
@@ -341,6 +366,24 @@ pub(crate) fn matching(folder: &Path, pattern: &str) -> Vec<PathBuf> {
     };
     let paths = glob::glob_with(&pattern.to_string_lossy(), options);
     paths.into_iter().flatten().flatten().collect()
+}
+
+/// Like [`matching`], but a part of the pattern that begins with a dot also matches hidden names, as in the server.
+fn matching_with_hidden(folder: &Path, pattern: &str) -> Vec<PathBuf> {
+    let pattern = Path::new(&glob::Pattern::escape(&folder.to_string_lossy())).join(pattern);
+    // With `require_literal_leading_dot`, glob 0.3 skips hidden names even if the pattern has that dot.
+    let paths = glob::glob(&pattern.to_string_lossy());
+    let is_hidden = |name: &OsStr| name.as_encoded_bytes().starts_with(b".");
+    let is_asked_for = |path: &PathBuf| {
+        let mut parts = path.iter().rev().zip(pattern.iter().rev());
+        parts.all(|(name, part)| !is_hidden(name) || is_hidden(part))
+    };
+    paths
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter(is_asked_for)
+        .collect()
 }
 
 pub(crate) fn lines(bytes: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
@@ -427,6 +470,28 @@ mod tests {
             .map(|name| config.value_or(name, ""));
         assert_eq!(values, ["2", "3", "5", "a", "6"]);
         assert!(!config.has_snapshots());
+    }
+
+    #[test]
+    fn hidden_files_are_included_only_by_a_pattern_with_their_dot() {
+        for (line, ports) in [
+            ("include d/*", "2"),
+            ("include d/.*", "1"),
+            ("include ./d/.?", "1"),
+            ("include */b", "2"),
+            ("include .d*/b", "3"),
+        ] {
+            let files = [
+                ("main", line),
+                ("d/.a", "port 1\n"),
+                ("d/b", "port 2\n"),
+                (".d/b", "port 3\n"),
+            ];
+            let (config, _folder) = read(&files, &[]);
+            let config = config.with_hidden_files();
+            let words = config.all("port").flat_map(|line| &line.values);
+            assert_eq!(words.map(Word::text).collect::<String>(), ports, "{line}");
+        }
     }
 
     #[test]

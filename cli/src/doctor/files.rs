@@ -13,7 +13,7 @@ use crate::text::shown;
 pub(super) const RELATIVE_DIR: &str = "The configuration has no absolute dir";
 
 pub(super) fn examine(node: &Node, info: &Info, report: &mut Report) {
-    let config = Config::of(node, info);
+    let config = Config::of(node, info).map(|config| config.with_hidden_files());
     report
         .warnings
         .extend(relative_dir(config.as_ref(), node, info));

@@ -32,7 +32,9 @@ fn difference(member: &Member) -> Option<String> {
         return None;
     }
     let info = member.info.as_ref()?;
-    let config = Config::of(&member.server.node, info).filter(|config| config.faults.is_empty())?;
+    let config = Config::of(&member.server.node, info)
+        .map(|config| config.with_hidden_files())
+        .filter(|config| config.faults.is_empty())?;
     let place = config.last("replicaof").map(|line| config.place(line));
     let place = place.unwrap_or_else(|| format!("in {}", shown(&config.path)));
     match (info.primary(), config.primary()) {

@@ -46,6 +46,16 @@ impl Plan {
                 "The configuration cannot be read as a whole: {fault}."
             ));
         }
+        for included in config.with_hidden_files().files {
+            if config.files.iter().all(|read| read.path != included.path) {
+                plan.warn(format!(
+                    "This plan leaves out {}, which the server reads through a wildcard for hidden files, so the \
+                     server may not start. Replace that wildcard by an include line for each file, and run this \
+                     command again.",
+                    shown(&included.path)
+                ));
+            }
+        }
         plan
     }
 
