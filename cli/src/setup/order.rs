@@ -117,8 +117,7 @@ fn finish_hand_over(running: &Running, level: Level, plan: &mut Plan) {
             "If you have not done so since the failover, {SAVE_ROLES}"
         ));
     } else if running.is_in_cluster() {
-        plan.describe("");
-        plan.describe(format!(
+        plan.warn(format!(
             "If this server was the primary, hand back after its restart, {}: {}",
             when_to_hand_back(level),
             hand_back(running, "")

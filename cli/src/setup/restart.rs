@@ -183,13 +183,25 @@ fn check_final_snapshot(config: &Config, running: &Running, plan: &mut Plan) {
             "it has tried none so far. Send BGSAVE, and run this command again when that has ended.",
         );
     }
-    if points.is_none() && plan.next_step.is_some() {
-        // `CONFIG GET save` is unavailable, and the file's `save` line may have been added after the server started.
-        plan.next_step = Some(
-            "Stop the server with SHUTDOWN SAVE, and start it again. A plain restart saves the data only if the \
-             server was started with the file's save lines, which cannot be checked."
-                .to_owned(),
+    // `rdb_saves` rises when a snapshot starts, and `rdb_last_bgsave_status` is `ok` until one has failed.
+    if info.field("rdb_saves") == "1" && info.field("rdb_bgsave_in_progress") == "1" {
+        plan.skip(
+            "whether the server can write a snapshot",
+            "it is still writing its first. Wait until INFO persistence shows rdb_bgsave_in_progress:0, and run this \
+             command again.",
         );
+    }
+    if points.is_none() {
+        // `CONFIG GET save` is unavailable, and the file's `save` line may have been added after the server started.
+        let cause = "A plain restart saves the data only if the server was started with the file's save lines, which \
+                     cannot be checked.";
+        // A plan without changes warns too, because the manual restarts the server after any `--yes` that succeeds.
+        plan.warn(format!(
+            "When it is time to restart the server, stop it with SHUTDOWN SAVE instead, and start it again. {cause}"
+        ));
+        if let Some(step) = &mut plan.next_step {
+            *step = format!("Stop the server with SHUTDOWN SAVE, and start it again. {cause}");
+        }
     }
 }
 
