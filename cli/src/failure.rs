@@ -49,7 +49,29 @@ impl Failure {
     pub(crate) fn context(self, context: impl Display) -> Self {
         Self::new(self.status, format!("{context}: {self}"))
     }
+
+    /// If a login was refused, appends the variables for credentials that the message does not name yet.
+    ///
+    /// The refusal is recognised by its text, because callers join the failures of several servers into one message.
+    pub(crate) fn with_login_hint(self) -> Self {
+        let has = |words| self.message.contains(words);
+        let hint = if !has(NO_PASSWORD) && !has(WRONG_PASSWORD) {
+            return self;
+        } else if has("REDIS_LOCK_SENTINEL_AUTH") {
+            "REDIS_LOCK_SENTINEL_USER can name the ACL user"
+        } else if has("REDIS_LOCK_AUTH") {
+            "REDIS_LOCK_USER can name the ACL user"
+        } else {
+            "put a server's password into REDIS_LOCK_AUTH, and any ACL user into REDIS_LOCK_USER"
+        };
+        Self::new(self.status, format!("{self}; {hint}"))
+    }
 }
+
+const NO_PASSWORD: &str = "NOAUTH the server needs a password";
+
+/// The words with which redis-rs reports a refused `AUTH`.
+const WRONG_PASSWORD: &str = "Password authentication failed";
 
 impl Display for Failure {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -77,7 +99,7 @@ impl From<RedisError> for Failure {
             return Self::new(status, words);
         }
         match (error.code(), error.detail()) {
-            (Some("NOAUTH"), _) => Self::new(status, "NOAUTH the server needs a password"),
+            (Some("NOAUTH"), _) => Self::new(status, NO_PASSWORD),
             (_, Some(detail)) if lacks_coordinator(detail) => Self::new(
                 status,
                 "--quorum needs a coordinator, and this server has not loaded libredis_quorum.so",

@@ -112,9 +112,11 @@ impl Member {
                     && failure.status == status::REFUSED
                     && (member.info.is_none() || member.has_module()) =>
             {
-                member.report.skip("examine this server", failure);
+                member
+                    .report
+                    .skip("examine this server", failure.with_login_hint());
             }
-            Err(failure) => member.report.error = Some(failure.to_string()),
+            Err(failure) => member.report.error = Some(failure.with_login_hint().to_string()),
         }
         if let Some(info) = member.info.as_ref().filter(|info| info.has_aof()) {
             append_only::examine(&mut member.server, info, &mut member.report);

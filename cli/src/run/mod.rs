@@ -49,7 +49,7 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
     });
     // Do not wait for blocking tasks, since a hanging DNS lookup would delay the exit.
     runtime.shutdown_background();
-    let ending = outcome.map_err(|failure| failure.context(&options.key));
+    let ending = outcome.map_err(|failure| failure.with_login_hint().context(&options.key));
     let ending = ending.unwrap_or_else(|failure| {
         report(&failure);
         Ending::without_job(failure.status)

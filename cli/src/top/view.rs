@@ -94,7 +94,7 @@ impl View {
                 self.snapshot = Some(snapshot);
                 self.failure = None;
             }
-            Err(failure) => self.failure = Some(failure.to_string()),
+            Err(failure) => self.failure = Some(failure.with_login_hint().to_string()),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Provokes the errors in the troubleshooting page's section "Errors from the command".
 
-use crate::support::{redis_lock, redis_lock_at, urls};
+use crate::support::{Expect, redis_lock, redis_lock_at, urls};
 use testkit::{Server, free_port, on_servers, root};
 
 on_servers! {
@@ -35,6 +35,35 @@ on_servers! {
             let output = mistake.output().unwrap();
             assert!(String::from_utf8_lossy(&output.stderr).contains(quote), "{quote}: {output:?}");
         }
+    }
+
+    fn refused_login_names_the_variables_that_make_it_work(flavour) needs(own_config) {
+        let server = Server::start(flavour);
+        assert_eq!(server.call("ACL SETUSER admin on >word ~* &* +@all"), "OK");
+        let file = &server.info("server")["config_file"];
+        assert_eq!(server.call("CONFIG SET requirepass secret"), "OK");
+        let (setup, remove) = (format!("setup {file}"), format!("remove {file}"));
+        let commands = [
+            "list", "show job", "release job --token 1", "run job -- true", "run --quorum job -- true", "top --once",
+            "doctor", "ready", "failover", "setup", &setup, &remove,
+        ];
+        for (password, refusal) in [("", "needs a password"), ("wrong", "authentication failed")] {
+            let variables = [("REDIS_LOCK_AUTH", password), ("REDIS_LOCK_SENTINEL_AUTH", password)];
+            let after_refusal = |arguments: &str| {
+                let output = redis_lock(&server, arguments).envs(variables).output().unwrap();
+                let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+                text.split_once(refusal).unwrap_or_else(|| panic!("{arguments}: {text}")).1.to_owned()
+            };
+            for arguments in commands {
+                let hint = after_refusal(arguments);
+                assert!(hint.contains("REDIS_LOCK_AUTH") && hint.contains("REDIS_LOCK_USER"), "{arguments}: {hint}");
+            }
+            let hint = after_refusal("list --sentinel main");
+            assert!(hint.contains("REDIS_LOCK_SENTINEL_USER") && !hint.contains("REDIS_LOCK_AUTH"), "{hint}");
+            let hook = after_refusal(&format!("failover --before-stop --url {}", urls([server.port()])));
+            assert!(!hook.contains("REDIS_LOCK"), "{hook}");
+        }
+        redis_lock(&server, "list").env("REDIS_LOCK_USER", "admin").env("REDIS_LOCK_AUTH", "word").exits(0);
     }
 }
 
