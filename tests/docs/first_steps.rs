@@ -1,4 +1,4 @@
-//! Follows a newcomer's first steps: the README's recipe for a new server, and the first sessions under the shorter
+//! Follows a newcomer's first steps: the manual's recipe for a new server, and the first sessions under the shorter
 //! `lock.max-ttl` that the manual advises.
 
 use std::path::Path;
@@ -40,16 +40,17 @@ fn start_by_recipe(recipe: &[String], dir: &Path, flavour: Flavour) -> Server {
 }
 
 #[test]
-fn install_pages_give_a_new_server_the_lines_of_the_readme() {
-    for page in INSTALL_PAGES {
-        assert_eq!(recipe(page), recipe("README.md"), "{page}");
+fn install_pages_share_a_recipe_that_begins_with_the_line_of_the_readme() {
+    for (readme, page) in READMES.into_iter().zip(INSTALL_PAGES) {
+        assert_eq!(recipe(page), recipe(INSTALL_PAGES[0]), "{page}");
+        assert_eq!(recipe(page)[..1], recipe(readme), "{readme}");
     }
 }
 
 on_every_server! {
-    fn readme_config_grants_at_once_and_keeps_locks_across_restarts(flavour) needs(own_config) {
-        for readme in READMES {
-            let (recipe, session) = (recipe(readme), first_block(readme, "redis"));
+    fn new_server_config_grants_at_once_and_keeps_locks_across_restarts(flavour) needs(own_config) {
+        for (readme, page) in READMES.into_iter().zip(INSTALL_PAGES) {
+            let (recipe, session) = (recipe(page), first_block(readme, "redis"));
             let dir = tempfile::tempdir().unwrap();
             let start = || start_by_recipe(&recipe, dir.path(), flavour);
             let mut scene = Scene::on(vec![start()], false);

@@ -1,4 +1,5 @@
 //! Checks that no page for users contains a shell program. A procedure that needs one ships as a script.
+//! Also checks that no pasted block starts a server after a command that has failed.
 
 use std::path::Path;
 
@@ -54,9 +55,37 @@ fn faults(lines: &[String]) -> Vec<String> {
     faults
 }
 
+fn is_shell(block: &Block) -> bool {
+    ["sh", "bash", "shell", "console"].contains(&&*block.language)
+}
+
+#[test]
+fn a_start_or_restart_in_a_block_depends_on_the_command_before_it() {
+    let mut found = Vec::new();
+    for block in pages_for_users()
+        .iter()
+        .flat_map(Page::blocks)
+        .filter(is_shell)
+    {
+        let text = block.lines.join("\n").replace("sudo ", "");
+        for command in ["systemctl start", "systemctl restart"] {
+            for (at, _) in text.match_indices(command) {
+                let before = text[..at].trim_end();
+                // A script runs the command that follows `ssh`, after its own checks.
+                if !(before.is_empty()
+                    || before.ends_with("&&")
+                    || before.ends_with("ssh \"$HOST\""))
+                {
+                    found.push(block.place.clone());
+                }
+            }
+        }
+    }
+    assert!(found.is_empty(), "no && in {found:?}");
+}
+
 #[test]
 fn no_page_for_users_has_a_shell_program() {
-    let is_shell = |block: &Block| ["sh", "bash", "shell", "console"].contains(&&*block.language);
     let mut found = Vec::new();
     for block in pages_for_users()
         .iter()

@@ -80,7 +80,7 @@ class Operator:
         block = guide.block(page, words)
         runbook.followed.add(block)
         output = ""
-        for line in block.splitlines(True):
+        for line in block.replace(" && ", "\n").splitlines(True):
             if "systemctl restart" in line:
                 restart(server)
             elif "systemctl stop" in line:

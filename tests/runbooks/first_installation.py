@@ -108,7 +108,9 @@ class Reader:
         """Runs the block with these words in a shell on the host of this server."""
         file = server.home / "server.conf"
         text = self.block(*words).replace("setup", f"setup {file} --module {MODULE}")
-        text, *restarts = text.split("sudo systemctl restart redis-server\n")
+        text, *restarts = text.replace(" && sudo", "\nsudo").split(
+            "sudo systemctl restart redis-server\n"
+        )
         output = self.type(server, text, status)
         for _ in restarts:
             restart(server)
@@ -246,7 +248,7 @@ def load_with_replicas(reader, deployment):
     assert "That is expected" in reader.on_host(old, "--accept-quiet-time", status=75)
     plan = reader.on_host(old, "--yes")
     assert not re.search("A restart (would|may) change", plan), plan
-    assert ("hand back" in plan) == isinstance(deployment, Sharded), plan
+    assert bool(re.search("WARNING: .*hand back", plan)) == isinstance(deployment, Sharded), plan
     old.wait_until_synced()
 
 

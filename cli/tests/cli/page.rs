@@ -1,4 +1,4 @@
-//! Runs the lines of docs/jobs.md and docs/reference/cli.md that start with `redis-lock`.
+//! Runs the lines of docs/jobs.md and docs/reference/cli.md that start with `redis-lock`, and the READMEs' job.
 
 use crate::support::{Expect, Terminal};
 use std::fs;
@@ -35,5 +35,17 @@ on_servers! {
             assert_ne!(output, "", "{line}");
         }
         assert_eq!(replica.info("replication")["role"], "master");
+    }
+
+    fn readme_job_runs_on_the_first_host_and_the_second_skips_it(flavour) {
+        for page in ["README.md", "README.zh-CN.md"] {
+            let server = Server::start(flavour);
+            symlink("/bin/echo", server.dir().join("report")).unwrap();
+            let text = fs::read_to_string(root().join(page)).unwrap();
+            let line = text.lines().find(|line| line.starts_with("redis-lock run")).unwrap();
+            let mut host = cli::command("sh");
+            host.args(["-c", line]).current_dir(server.dir()).env("REDIS_URL", cli::url(&server));
+            assert_eq!([host.exits(0).0, host.exits(0).0], ["\n", ""], "{page}");
+        }
     }
 }
