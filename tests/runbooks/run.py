@@ -24,6 +24,7 @@ import readme
 import refusals
 import resharding
 import restarted_sentinel
+import restarts
 import script_guards
 import set_up
 import set_up_plans
@@ -173,6 +174,13 @@ def cases():
             for test in (
                 readme.readme_steps_keep_the_data_and_satisfy_the_doctor,
                 readme.readme_steps_do_not_restart_a_server_that_saves_nothing,
+                restarts.pages_keep_late_writes_by_shutdown_save,
+                restarts.plan_warns_until_the_first_snapshot_has_ended,
+                restarts.pasted_blocks_start_no_server_after_a_refusal,
+                restarts.advice_before_a_restart_keeps_data_and_users,
+                restarts.sentinel_keeps_a_saved_user,
+                restarts.hidden_includes_give_no_false_advice,
+                restarts.unsaved_primary_moves_to_strict_by_a_failover,
             )
             for server in (oldest, redis, valkey)
         ),
@@ -194,6 +202,7 @@ def guards_data(case):
         levels,
         loading,
         readme,
+        restarts,
         script_guards,
         set_up,
         set_up_plans,
