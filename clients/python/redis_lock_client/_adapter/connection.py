@@ -105,6 +105,7 @@ class Connection(ABC):
                 setattr(self.raw, name, None)
         try:
             await self._connect()
+            self._replace_resp3_parser()
         except BaseException:
             await self.close()
             raise
@@ -166,6 +167,21 @@ class Connection(ABC):
             return await self._read_while(is_wanted)
         except TimeoutError:
             raise self._library.timeout("timeout waiting for a reply") from None
+
+    def _replace_resp3_parser(self) -> None:
+        """Gives a RESP2 connection a parser that can read its nil reply.
+
+        The RESP3 parsers of redis-py and valkey-py take `$-1` for the start of a string, and wait
+        for the rest. This examines the open connection and not the options, because a connection
+        class or a connect callback can choose its own parser and protocol.
+        """
+        parser: Any = getattr(self.raw, "_parser", None)
+        replacement = self._library.resp2_parser_for(parser)
+        if replacement and int(self.raw.protocol) == 2:
+            self.raw.set_parser(replacement)
+            self.raw._parser.on_connect(self.raw)
+            # A subclass may map further error codes to exceptions, such as a cluster's MOVED.
+            self.raw._parser.parse_error = parser.parse_error
 
     async def _exchange(self, commands: Sequence[Command]) -> list[Any]:
         await self.write(commands)

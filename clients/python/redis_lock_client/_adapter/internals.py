@@ -33,7 +33,7 @@ OPTIONAL = {
     "lib_version": "a new connection may send CLIENT SETINFO",
     "driver_info": "a new connection may send CLIENT SETINFO",
     "_sock": "each request goes through a worker",
-    "_parser": "each request goes through a worker",
+    "_parser": "each request goes through a worker, and a RESP3 parser is not replaced",
     "_reader": "each request goes through a worker",
     "_writer": "each request goes through a worker",
     # A name in wrapt, the library with which most tracers wrap a method.
@@ -47,6 +47,10 @@ OPTIONAL = {
     "_children": "the clean-up of work inside `gather` is cancelled again",
     "_fut_waiter": "a lost generator is looked for by polling",
 }
+
+# The parser classes that read only RESP3, each with its counterpart for RESP2. If a name is
+# missing, the parser is not replaced, and a request for a busy lock times out.
+RESP2_PARSERS = {"_RESP3Parser": "_RESP2Parser", "_AsyncRESP3Parser": "_AsyncRESP2Parser"}
 
 
 def require(owner: object, name: str) -> Any:

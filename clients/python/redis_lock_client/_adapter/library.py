@@ -7,6 +7,7 @@ import importlib
 from typing import Any, Protocol, cast
 
 from .._protocol.replies import code_of
+from .internals import RESP2_PARSERS
 
 
 class Client(Protocol):
@@ -31,6 +32,7 @@ class Library:
         self.sentinel_connection = module.SentinelManagedConnection
         self.pipelines = (module.client.Pipeline, module.cluster.ClusterPipeline)
         self.errors = importlib.import_module(f"{name}.exceptions")
+        self._connection_module = module.connection
         self._base_error = getattr(self.errors, f"{name.title()}Error")
         self._cluster_error = getattr(self.errors, f"{name.title()}ClusterException")
 
@@ -55,6 +57,13 @@ class Library:
 
     def uses_tls(self, connection_class: object) -> bool:
         return self.tls_connection in getattr(connection_class, "__mro__", ())
+
+    def resp2_parser_for(self, parser: object) -> type | None:
+        """Returns the class that replaces a RESP3 parser, or None for any other parser."""
+        for resp3, resp2 in RESP2_PARSERS.items():
+            if isinstance(parser, getattr(self._connection_module, resp3, ())):
+                return getattr(self._connection_module, resp2, None)
+        return None
 
     def is_own(self, error: Exception) -> bool:
         """Whether this error can come from a Redis request, as opposed to a signal handler."""
