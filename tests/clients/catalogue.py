@@ -27,7 +27,7 @@ PYTHON_PACKAGES = (
     + ("--require-hashes", "--requirement", "../../clients/python/requirements.txt"),
 )
 
-DJANGO_PACKAGES = (*PYTHON_PACKAGES, (*PYTHON_PACKAGES[1], "--requirement", "requirements.txt"))
+WEB_PACKAGES = (*PYTHON_PACKAGES, (*PYTHON_PACKAGES[1], "--requirement", "requirements.txt"))
 
 CARGO_BUILD = ("cargo", "build", "--quiet", "--locked", "--target-dir", "../../target/clients/rust")
 RSLOCK = (*CARGO_BUILD, "--manifest-path", "rslock/Cargo.toml")
@@ -159,8 +159,16 @@ CLIENTS = (
     migration("java", (*JAVA, "Migration"), *JAVA_BUILD),
     migration("rollback", (*JAVA, "rollback.RedissonRollback"), *JAVA_BUILD),
     migration("traps", (PYTHON, "migration_traps.py"), *PYTHON_PACKAGES),
-    migration("django", (PYTHON, "migration_django.py"), *DJANGO_PACKAGES),
+    migration("django", (PYTHON, "migration_django.py"), *WEB_PACKAGES),
     migration("by-owner", (PYTHON, "migration_by_owner.py"), *PYTHON_PACKAGES, has_cluster=True),
+    Client(
+        "fastapi-streams",
+        "tests/interop",
+        (PYTHON, "fastapi_streams.py"),
+        WEB_PACKAGES,
+        protocols=(3,),
+        has_cluster=False,
+    ),
     scenario("flash_sale"),
     scenario("scheduled_job"),
     scenario("cache_rebuild"),
