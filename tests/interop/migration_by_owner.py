@@ -1,5 +1,6 @@
 """The recipe of docs/reference/migrating.md that releases or extends a lock by its owner's name."""
 
+import asyncio
 import os
 import pathlib
 import subprocess
@@ -10,10 +11,11 @@ import uuid
 from typing import Any
 
 import redis
+import redis.asyncio
 
 PACKAGE = pathlib.Path(__file__).resolve().parents[2] / "clients/python"
 sys.path.append(str(PACKAGE))
-from redis_lock_client import Deadlock, Lock, LockBusy  # noqa: E402
+from redis_lock_client import AsyncLock, Deadlock, Lock, LockBusy  # noqa: E402
 
 KIND = redis.RedisCluster if "REDIS_CLUSTER" in os.environ else redis.Redis
 client = KIND(host="127.0.0.1", port=int(os.environ["REDIS_PORT"]))
@@ -119,6 +121,40 @@ class ByOwner(unittest.TestCase):
         while lock.held:
             time.sleep(0.01)
         assert self.seconds_left(self.owner) > 60
+
+    def test_fixed_lease_after_a_wait_undoes_an_extension_unless_its_holder_extended(self) -> None:
+        # The renewal needs the event loop, so it cannot overtake the blocking call of `extend`.
+        async def acquire_after_a_wait(own_client: Any, owner: str) -> AsyncLock:
+            lock = AsyncLock(own_client, self.key, owner=owner, ttl=20, renew=False, limit=3)
+            with Lock(client, self.key, limit=3, permits=3 - len(observer.inspect().grants)):
+                waiter = asyncio.create_task(lock.acquire())
+                while not observer.inspect().waiters:
+                    await asyncio.sleep(0.01)
+            await waiter
+            return lock
+
+        async def main() -> None:
+            kind = getattr(redis.asyncio, KIND.__name__)
+            async with kind(host="127.0.0.1", port=int(os.environ["REDIS_PORT"])) as own_client:
+                # The first wait opens the subscription, and may end without a notification.
+                await (await acquire_after_a_wait(own_client, "first")).release()
+
+                careful = await acquire_after_a_wait(own_client, "careful")
+                await careful.extend(20)
+                assert extend(self.key, "careful", 600)
+
+                careless = await acquire_after_a_wait(own_client, "careless")
+                assert extend(self.key, "careless", 600)
+                while self.seconds_left("careless") > 20:
+                    assert careless.held
+                    await asyncio.sleep(0.01)
+                # A renewal of the earlier grant would have been due by now.
+                assert self.seconds_left("careful") > 60
+                assert await careful.release()
+                assert await careless.release()
+
+        observer = Lock(client, self.key)
+        asyncio.run(asyncio.wait_for(main(), 120))
 
     def test_restarted_process_waits_only_under_a_new_name(self) -> None:
         in_another_process(self.key, self.owner, acquisition())

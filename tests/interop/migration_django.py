@@ -39,6 +39,15 @@ class DjangoRedis(unittest.TestCase):
         with self.assertRaises(LockNotOwnedError), cache.lock("lost", timeout=60):
             cache.delete("lost")
 
+    def test_clear_deletes_a_held_lock(self) -> None:
+        with self.assertRaises(LockNotOwnedError), caches["locks"].lock("job", timeout=60):
+            caches["locks"].clear()
+
+    def test_clear_of_a_cache_in_another_database_spares_a_held_lock(self) -> None:
+        with caches["locks"].lock("job", timeout=60):
+            caches["pages"].clear()
+            assert not caches["locks"].lock("job").acquire(blocking=False)
+
     def test_a_single_call_moves_with_or_without_the_class(self) -> None:
         for alias in ("old", "default"):
             client = get_redis_connection(alias)

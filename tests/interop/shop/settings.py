@@ -12,3 +12,6 @@ CACHES = {
     }
 }
 CACHES["old"] = CACHES["default"] | {"OPTIONS": {}}
+# The tests clear these caches, so they avoid database 0, which other programs use at the same time.
+CACHES["locks"] = CACHES["default"] | {"LOCATION": f"{REDIS_URL}/14"}
+CACHES["pages"] = CACHES["default"] | {"LOCATION": f"{REDIS_URL}/15"}
