@@ -43,3 +43,32 @@ func TestShutdownInTheOrderOfTheReadmeKeepsAHeldLock(t *testing.T) {
 		t.Error("the lock was not released")
 	}
 }
+
+func TestSecondLockOfAHolderGetsErrClosedAfterClose(t *testing.T) {
+	t.Parallel()
+	locks := redislock.New(newServer(t))
+	check(t, locks.Run(context.Background(), "first", func(ctx context.Context, _ *redislock.Lock) error {
+		check(t, locks.Close())
+		wantError(t, <-acquireAndRelease(ctx, locks, "second"), redislock.ErrClosed)
+		return nil
+	}))
+}
+
+func TestWaitBeforeCloseLetsHoldersAndWaitersTakeASecondLock(t *testing.T) {
+	t.Parallel()
+	locks := redislock.New(newServer(t))
+	var workers sync.WaitGroup
+	results := make([]error, 2)
+	for i := range results {
+		workers.Add(1)
+		go func() {
+			defer workers.Done()
+			results[i] = locks.Run(context.Background(), "first", func(ctx context.Context, _ *redislock.Lock) error {
+				return <-acquireAndRelease(ctx, locks, "second")
+			})
+		}()
+	}
+	workers.Wait()
+	check(t, locks.Close())
+	check(t, errors.Join(results...))
+}
