@@ -1,0 +1,217 @@
+package io.github.redislock.internal.adapter.spring;
+
+import io.lettuce.core.resource.ClientResources;
+import java.util.ArrayList;
+import java.util.Comparator;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Random;
+import java.util.Set;
+import java.util.concurrent.Executor;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.Test;
+import org.springframework.aop.MethodBeforeAdvice;
+import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.beans.factory.config.DestructionAwareBeanPostProcessor;
+import org.springframework.beans.factory.support.DefaultListableBeanFactory;
+import org.springframework.beans.factory.support.RootBeanDefinition;
+import org.springframework.data.redis.connection.RedisConnectionFactory;
+import org.springframework.data.redis.connection.RedisStandaloneConfiguration;
+import org.springframework.data.redis.connection.lettuce.LettuceClientConfiguration;
+import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
+import org.springframework.scheduling.annotation.AsyncAnnotationAdvisor;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+/** Compares Spring's own order of destruction with ours. Runs with every version of Spring. */
+class ContextEndTest {
+    private static final ClientResources RESOURCES = ClientResources.create();
+
+    private final List<String> destroyed = new ArrayList<>();
+    private final Set<Object> disposable = new HashSet<>();
+    private DefaultListableBeanFactory beans = newBeanFactory();
+
+    @AfterAll
+    static void close() {
+        RESOURCES.shutdown();
+    }
+
+    @Test
+    void onlyTheFactoryAndItsResourcesMoveToTheEnd() {
+        for (int seed = 0; seed < 500; seed++) {
+            List<String> expected = destroyRandomBeans(seed, false);
+            expected.sort(Comparator.comparing(List.of("factory", "resources")::contains));
+            assertEquals(expected, destroyRandomBeans(seed, true), "seed " + seed);
+        }
+    }
+
+    @Test
+    void anExecutorThatTheFactoryDependsOnKeepsItsPlace() {
+        end();
+        create("database", new Object());
+        create("used", (Executor) Runnable::run);
+        create("executor", new Object());
+        create("factory", newFactory(), "used");
+        createLocks(true);
+        assertOrder("locks", "executor", "used", "database", "factory");
+    }
+
+    /** The bean {@code async} has no destroy method, and no dependency on its executor. */
+    @Test
+    void aDependencyThatCallsAnAsyncBeanIsDestroyedBeforeTheExecutor() {
+        end();
+        create("executor", new Object());
+        ProxyFactory async = new ProxyFactory(new ArrayList<>());
+        async.addAdvisor(new AsyncAnnotationAdvisor());
+        beans.registerSingleton("async", async.getProxy());
+        create("caller", new Object(), "async");
+        create("scheduler", new Object());
+        create("factory", newFactory(), "caller");
+        createLocks(true);
+        assertOrder("locks", "scheduler", "caller", "executor", "factory");
+    }
+
+    @Test
+    void destroyingOnlyTheFactoryLeavesOtherBeans() {
+        end();
+        create("executor", new Object());
+        create("factory", newFactory());
+        createLocks(true);
+        end().stop();
+        beans.destroySingleton("factory");
+        assertEquals(List.of("locks", "factory"), destroyed);
+    }
+
+    @Test
+    void anotherFactoryKeepsItsPlace() {
+        end();
+        create("executor", new Object());
+        create("other", newFactory());
+        create("factory", newFactory());
+        createLocks(true);
+        assertOrder("locks", "other", "executor", "factory");
+    }
+
+    @Test
+    void aFactoryThatIsOlderThanThePostProcessorsIsDestroyed() {
+        create("factory", newFactory());
+        createLocks(true);
+        assertOrder("locks", "factory");
+    }
+
+    @Test
+    void aProxiedFactoryIsDestroyedLastAndWithoutItsAdvice() {
+        end();
+        create("executor", new Object());
+        ProxyFactory proxy = new ProxyFactory(newFactory());
+        create("factory", proxy.getProxy());
+        createLocks(true);
+        proxy.addAdvice((MethodBeforeAdvice) (method, arguments, target) -> destroyed.add("advice"));
+        assertOrder("locks", "executor", "factory");
+    }
+
+    @Test
+    void theResourcesAreDestroyedAlthoughTheFactoryFails() {
+        end();
+        create("resources", RESOURCES);
+        create("factory", newFactory(), "resources");
+        createLocks(true);
+        beans.addBeanPostProcessor((DestructionAwareBeanPostProcessor) (bean, name) -> {
+            if (bean instanceof RedisConnectionFactory) {
+                throw new IllegalStateException("a failure that the test asks for");
+            }
+        });
+        assertOrder("locks", "factory", "resources");
+    }
+
+    /**
+     * The graph has cycles, beans without a destroy method, and beans that depend on younger ones,
+     * as after a {@code @Lazy} injection.
+     */
+    private List<String> destroyRandomBeans(int seed, boolean postpones) {
+        beans = newBeanFactory();
+        destroyed.clear();
+        disposable.clear();
+        end();
+        Random random = new Random(seed);
+        List<String> names = new ArrayList<>(List.of("meters", "resources", "factory", "locks"));
+        List<Runnable> steps =
+                List.of(
+                        () -> create("meters", new Object()),
+                        () -> create(random.nextBoolean(), "resources", RESOURCES, "meters"),
+                        () -> create("factory", newFactory(), "resources"),
+                        () -> createLocks(postpones),
+                        () -> {});
+        for (Runnable step : steps) {
+            for (int count = random.nextInt(5); count > 0; count--) {
+                String name = "bean" + names.size();
+                names.add(name);
+                create(random.nextInt(4) > 0, name, new Object());
+            }
+            step.run();
+        }
+        for (String name : names) {
+            for (int count = random.nextInt(3); count > 0; count--) {
+                beans.registerDependentBean(names.get(random.nextInt(names.size())), name);
+            }
+        }
+        if (postpones) {
+            end().stop();
+        }
+        beans.destroySingletons();
+        return new ArrayList<>(destroyed);
+    }
+
+    private void assertOrder(String... names) {
+        beans.destroySingletons();
+        assertEquals(List.of(names), destroyed);
+    }
+
+    /** The first call creates the bean. */
+    private ContextEnd end() {
+        return beans.getBean("end", ContextEnd.class);
+    }
+
+    private void createLocks(boolean postpones) {
+        if (postpones) {
+            end().keep(beans.getBean("factory", RedisConnectionFactory.class));
+        }
+        create("locks", new Object(), "factory", "end");
+    }
+
+    private void create(String name, Object bean, String... dependencies) {
+        create(true, name, bean, dependencies);
+    }
+
+    private void create(boolean hasDestroyMethod, String name, Object bean, String... dependencies) {
+        if (hasDestroyMethod) {
+            disposable.add(bean);
+        }
+        RootBeanDefinition definition = new RootBeanDefinition(Object.class, () -> bean);
+        definition.setDependsOn(dependencies);
+        beans.registerBeanDefinition(name, definition);
+        beans.getBean(name);
+    }
+
+    /** It never connects. */
+    private static LettuceConnectionFactory newFactory() {
+        return new LettuceConnectionFactory(new RedisStandaloneConfiguration(),
+                LettuceClientConfiguration.builder().clientResources(RESOURCES).build());
+    }
+
+    private DefaultListableBeanFactory newBeanFactory() {
+        DefaultListableBeanFactory fresh = new DefaultListableBeanFactory();
+        fresh.registerBeanDefinition("end", new RootBeanDefinition(ContextEnd.class));
+        fresh.addBeanPostProcessor(new DestructionAwareBeanPostProcessor() {
+            @Override
+            public boolean requiresDestruction(Object bean) {
+                return bean instanceof RedisConnectionFactory || disposable.contains(bean);
+            }
+
+            @Override
+            public void postProcessBeforeDestruction(Object bean, String name) {
+                destroyed.add(name);
+            }
+        });
+        return fresh;
+    }
+}
