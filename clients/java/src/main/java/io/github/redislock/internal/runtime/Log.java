@@ -2,12 +2,23 @@ package io.github.redislock.internal.runtime;
 
 /** The package's warnings. Log handlers may block, so they run among the {@link Callbacks}. */
 public final class Log {
+    static final String NAME = "io.github.redislock";
+
     /** Finding the logger reads files, so the thread that first logs does it. */
     private static final class Lazy {
-        static final System.Logger LOGGER = System.getLogger("io.github.redislock");
+        static final System.Logger LOGGER = System.getLogger(NAME);
+        static final boolean IS_JAVA_UTIL_LOGGING =
+                LOGGER.getClass().getName().startsWith("sun.util.logging.");
     }
 
     private Log() {}
+
+    /** Keeps a logger that is switched off silent during the JVM's shutdown. May read files. */
+    public static void prepareForShutdown() {
+        if (Lazy.IS_JAVA_UTIL_LOGGING) {
+            ShutdownLog.watchLevel();
+        }
+    }
 
     /** Warns of {@code lock "key" event: cause}. */
     public static void warn(String key, String event, String cause) {
@@ -21,20 +32,17 @@ public final class Log {
 
     /** For a thread of the application's, whose process may end before another has logged. */
     public static void warnNow(String event, String cause) {
-        Lazy.LOGGER.log(System.Logger.Level.WARNING, event + ": " + escape(cause));
+        log(event + ": " + escape(cause), null);
     }
 
     public static void listenerFailed(Throwable failure) {
-        Lazy.LOGGER.log(System.Logger.Level.WARNING, "an onLost task failed", failure);
+        log("an onLost task failed", failure);
     }
 
     /** Logs on the listener's own thread, so that failures cannot pile up in a queue. */
     public static void eventListenerFailed(Throwable failure) {
         try {
-            Lazy.LOGGER.log(
-                    System.Logger.Level.WARNING,
-                    "a lock listener failed: " + escape(failure.toString()),
-                    failure);
+            log("a lock listener failed: " + escape(failure.toString()), failure);
         } catch (RuntimeException ignored) {
             // A broken log handler must not keep the caller from getting its lock.
         }
@@ -44,7 +52,15 @@ public final class Log {
     public static void cancelledWorkFailed(String key, Throwable failure) {
         String event =
                 "work under lock \"" + escape(key) + "\" failed after its request was cancelled";
-        Callbacks.run(() -> Lazy.LOGGER.log(System.Logger.Level.WARNING, event, failure));
+        Callbacks.run(() -> log(event, failure));
+    }
+
+    private static void log(String text, Throwable failure) {
+        if (Lazy.IS_JAVA_UTIL_LOGGING && ShutdownLog.isNeeded()) {
+            ShutdownLog.warn(text, failure);
+        } else {
+            Lazy.LOGGER.log(System.Logger.Level.WARNING, text, failure);
+        }
     }
 
     /** Keeps a key from forging log lines or controlling a terminal. */
