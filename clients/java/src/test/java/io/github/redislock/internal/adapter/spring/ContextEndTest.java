@@ -1,13 +1,9 @@
 package io.github.redislock.internal.adapter.spring;
 
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
 import io.lettuce.core.resource.ClientResources;
-import java.util.ArrayList;
-import java.util.Comparator;
-import java.util.HashSet;
-import java.util.List;
-import java.util.Random;
-import java.util.Set;
-import java.util.concurrent.Executor;
+
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.Test;
 import org.springframework.aop.MethodBeforeAdvice;
@@ -20,7 +16,14 @@ import org.springframework.data.redis.connection.RedisStandaloneConfiguration;
 import org.springframework.data.redis.connection.lettuce.LettuceClientConfiguration;
 import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
 import org.springframework.scheduling.annotation.AsyncAnnotationAdvisor;
-import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import java.util.ArrayList;
+import java.util.Comparator;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Random;
+import java.util.Set;
+import java.util.concurrent.Executor;
 
 /** Compares Spring's own order of destruction with ours. Runs with every version of Spring. */
 class ContextEndTest {
@@ -105,7 +108,8 @@ class ContextEndTest {
         ProxyFactory proxy = new ProxyFactory(newFactory());
         create("factory", proxy.getProxy());
         createLocks(true);
-        proxy.addAdvice((MethodBeforeAdvice) (method, arguments, target) -> destroyed.add("advice"));
+        proxy.addAdvice(
+                (MethodBeforeAdvice) (method, arguments, target) -> destroyed.add("advice"));
         assertOrder("locks", "executor", "factory");
     }
 
@@ -115,11 +119,13 @@ class ContextEndTest {
         create("resources", RESOURCES);
         create("factory", newFactory(), "resources");
         createLocks(true);
-        beans.addBeanPostProcessor((DestructionAwareBeanPostProcessor) (bean, name) -> {
-            if (bean instanceof RedisConnectionFactory) {
-                throw new IllegalStateException("a failure that the test asks for");
-            }
-        });
+        beans.addBeanPostProcessor(
+                (DestructionAwareBeanPostProcessor)
+                        (bean, name) -> {
+                            if (bean instanceof RedisConnectionFactory) {
+                                throw new IllegalStateException("a failure that the test asks for");
+                            }
+                        });
         assertOrder("locks", "factory", "resources");
     }
 
@@ -182,7 +188,8 @@ class ContextEndTest {
         create(true, name, bean, dependencies);
     }
 
-    private void create(boolean hasDestroyMethod, String name, Object bean, String... dependencies) {
+    private void create(
+            boolean hasDestroyMethod, String name, Object bean, String... dependencies) {
         if (hasDestroyMethod) {
             disposable.add(bean);
         }
@@ -194,24 +201,26 @@ class ContextEndTest {
 
     /** It never connects. */
     private static LettuceConnectionFactory newFactory() {
-        return new LettuceConnectionFactory(new RedisStandaloneConfiguration(),
+        return new LettuceConnectionFactory(
+                new RedisStandaloneConfiguration(),
                 LettuceClientConfiguration.builder().clientResources(RESOURCES).build());
     }
 
     private DefaultListableBeanFactory newBeanFactory() {
         DefaultListableBeanFactory fresh = new DefaultListableBeanFactory();
         fresh.registerBeanDefinition("end", new RootBeanDefinition(ContextEnd.class));
-        fresh.addBeanPostProcessor(new DestructionAwareBeanPostProcessor() {
-            @Override
-            public boolean requiresDestruction(Object bean) {
-                return bean instanceof RedisConnectionFactory || disposable.contains(bean);
-            }
+        fresh.addBeanPostProcessor(
+                new DestructionAwareBeanPostProcessor() {
+                    @Override
+                    public boolean requiresDestruction(Object bean) {
+                        return bean instanceof RedisConnectionFactory || disposable.contains(bean);
+                    }
 
-            @Override
-            public void postProcessBeforeDestruction(Object bean, String name) {
-                destroyed.add(name);
-            }
-        });
+                    @Override
+                    public void postProcessBeforeDestruction(Object bean, String name) {
+                        destroyed.add(name);
+                    }
+                });
         return fresh;
     }
 }

@@ -1,0 +1,105 @@
+package io.github.redislock;
+
+import io.github.redislock.internal.runtime.Log;
+
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+import org.springframework.data.redis.connection.jedis.JedisConnectionFactory;
+
+import java.util.logging.ConsoleHandler;
+import java.util.logging.Level;
+import java.util.logging.LogManager;
+import java.util.logging.Logger;
+
+/** Tests where a warning goes after the reset of java.util.logging with which a shutdown begins. */
+@Timeout(120)
+class ShutdownLogTest {
+    private static final String CLASS_PATH = System.getProperty("java.class.path");
+
+    /** Stands for Log4j's manager, which needs no handlers. */
+    public static class OtherManager extends LogManager {}
+
+    static final class Program {
+        private Program() {}
+
+        public static void main(String[] arguments) {
+            String setting = arguments[0];
+            if (setting.equals("manager")) {
+                System.setProperty("java.util.logging.manager", OtherManager.class.getName());
+            }
+            Logger logger = Logger.getLogger("io.github.redislock");
+            switch (setting) {
+                case "offBefore" -> {
+                    // The factory is not started, so nothing connects.
+                    new SpringConnector(new JedisConnectionFactory()).close();
+                    logger.setLevel(Level.OFF);
+                }
+                case "filter" -> logger.setFilter(record -> false);
+                case "detached" -> logger.setUseParentHandlers(false);
+                default -> Log.prepareForShutdown();
+            }
+            LogManager.getLogManager().reset();
+            if (setting.equals("offAfter")) {
+                logger.setLevel(Level.OFF);
+            } else if (setting.equals("handler")) {
+                logger.getParent().addHandler(new ConsoleHandler());
+            }
+            Log.warnNow("the event", logger.getName());
+        }
+    }
+
+    @ParameterizedTest
+    @CsvSource({
+        "usual, 1, 1",
+        "handler, 1, 0",
+        "offBefore, 0, 0",
+        "offAfter, 0, 0",
+        "filter, 0, 0",
+        "detached, 0, 0",
+        "manager, 0, 0"
+    })
+    void commonsLoggingGetsOnlyAWarningThatLacksAHandler(String setting, int all, int commons)
+            throws Exception {
+        String prefix = "org.apache.commons.logging.";
+        try (ChildJvm child =
+                new ChildJvm(
+                        CLASS_PATH,
+                        "-D" + prefix + "LogFactory=" + prefix + "impl.LogFactoryImpl",
+                        "-D" + prefix + "Log=" + prefix + "impl.SimpleLog",
+                        Program.class.getName(),
+                        setting)) {
+            child.assertExits(0);
+            child.assertPrinted(all, "the event");
+            child.assertPrinted(commons, "[WARN] redislock - the event");
+        }
+    }
+
+    @Test
+    void commonsLoggingIsOptional() throws Exception {
+        String classPath = CLASS_PATH.replace("commons-logging", "absent");
+        try (ChildJvm child = new ChildJvm(classPath, Program.class.getName(), "usual")) {
+            child.assertExits(0);
+        }
+    }
+
+    static final class BareProgram {
+        private BareProgram() {}
+
+        public static void main(String[] arguments) {
+            Log.prepareForShutdown();
+            Log.warnNow("the event", "its cause");
+        }
+    }
+
+    @Test
+    void javaUtilLoggingIsOptional() throws Exception {
+        try (ChildJvm child =
+                new ChildJvm(
+                        CLASS_PATH, "--limit-modules=java.base", BareProgram.class.getName())) {
+            child.assertExits(0);
+            child.assertPrinted(1, "the event");
+        }
+    }
+}
