@@ -48,7 +48,11 @@ struct Armed {
 impl Armed {
     /// Starts a server timer that fires in `wait` microseconds, rounded up to milliseconds.
     fn new<M: Module>(ctx: Context<'_>, now: u64, wait: u64) -> Self {
-        let period = i64::try_from(wait.div_ceil(1_000)).unwrap_or(i64::MAX);
+        Self::start::<M>(ctx, whole_millis(wait), now.saturating_add(wait))
+    }
+
+    /// Starts a server timer with a delay of `period` milliseconds, and records `at` as its deadline.
+    fn start<M: Module>(ctx: Context<'_>, period: i64, at: u64) -> Self {
         // SAFETY: the context is valid, and the callback has the signature of a timer callback.
         let id = unsafe {
             api!(RedisModule_CreateTimer(
@@ -58,10 +62,7 @@ impl Armed {
                 ptr::null_mut()
             ))
         };
-        Self {
-            id,
-            at: now.saturating_add(wait),
-        }
+        Self { id, at }
     }
 
     fn stop(self, ctx: Context<'_>) {
@@ -80,6 +81,11 @@ impl Armed {
     fn is_overdue(&self, now: u64) -> bool {
         now > self.at.saturating_add(OVERDUE_US)
     }
+}
+
+/// Rounds microseconds up to milliseconds.
+fn whole_millis(micros: u64) -> i64 {
+    i64::try_from(micros.div_ceil(1_000)).unwrap_or(i64::MAX)
 }
 
 /// How late a timer must be to count as overdue, in microseconds. Such a delay usually means that the clock was set
@@ -162,8 +168,13 @@ impl<M: Module> Timer<M> {
             return;
         };
         if let Some(armed) = self.armed.take() {
+            // Backdate the new timer to the old deadline. After a step back of its own clock, the server runs no
+            // module timer until a new one is the earliest. If both of our modules are due, each new timer would
+            // otherwise come after the other module's.
+            let now = monotonic_clock();
+            let period = -whole_millis(now.saturating_sub(armed.at));
             armed.stop(ctx);
-            self.armed = Some(Armed::new::<M>(ctx, monotonic_clock(), 0));
+            self.armed = Some(Armed::start::<M>(ctx, period, now));
         }
     }
 

@@ -38,6 +38,26 @@ on_every_server! {
         assert_eq!(*holder.call("LOCK.INFO k").field("token"), token);
     }
 
+    /// As when a virtual machine is migrated: the server wakes up with the timers of both modules due.
+    fn watchdog_survives_a_step_back_during_a_pause_beside_the_coordinator(flavour) needs(own_config) {
+        let clock = SetClock::new();
+        let quorum = Quorum::start_all([Server::build(flavour).without_follower().aof().clock(&clock)]);
+        let server = &quorum[0];
+        clock.set_server_monotonic_ahead(JUMP_MS);
+        take(server, "o");
+        let (mut waiter, mut holder) = (server.raw(), server.raw());
+        waiter.send(("LOCK.QACQUIRE", "k", "w", LONG, "BLOCK", JUMP_MS));
+        server.wait_for_blocked(1);
+        holder.call("LOCK.ACQUIRE watched o 4500 WATCHDOG").as_int();
+        let deadline = server.deadline("watched");
+        let paused = server.pause();
+        wait_until("the renewal to be overdue", || unix_millis() > deadline - 2_900);
+        clock.set_server_monotonic_ahead(0);
+        drop(paused);
+        wait_until("the first lease to end", || unix_millis() > deadline + 1);
+        assert!(server.call("LOCK.ACQUIRE watched rival 1000").is_nil());
+    }
+
     fn counter_jump_does_not_end_a_wait_at_the_coordinator(flavour) needs(own_config) {
         let clock = SetClock::new();
         let quorum = Quorum::start_all([Server::build(flavour).without_follower().aof().clock(&clock)]);
