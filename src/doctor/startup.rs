@@ -163,6 +163,8 @@ fn expand_include_pattern(pattern: &Path) -> Vec<PathBuf> {
         .flatten()
         .map(|entry| entry.file_name().to_string_lossy().into_owned())
         .filter(|name| matches_wildcard(name, start, end))
+        // The server ignores a folder such as `.git`, which would count as an unreadable file here.
+        .filter(|name| !(name.starts_with('.') && pattern.with_file_name(name).is_dir()))
         .map(|name| pattern.with_file_name(name))
         .collect();
     paths.sort();

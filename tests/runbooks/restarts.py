@@ -163,11 +163,12 @@ def hidden_includes_give_no_false_advice(options: Namespace, flavour: str) -> No
         hidden = server.home / ".lock.conf"
         lines = f"loadmodule {MODULE}\ndir {server.home}\nreplicaof 127.0.0.1 {primary.port}\n"
         hidden.write_text(lines)
+        (server.home / ".folder.conf").mkdir()
         server.add_line(f"include {server.home}/.*.conf")
         restart(server)
         server.wait_until_synced()
         _, report = shell_with_the_deb(options, server).run("redis-lock doctor --best-effort")
-        assert not re.search(f"{server}: .*(will drop|second primary|absolute dir)", report), report
+        assert not re.search(f"{server}: .*(cannot read|will drop|second primary|absolute dir)", report), report
         assert re.search(f"{server}: .*replicaof is set in an included file", report), report
 
         plan = configure(options, server, "setup", status=1)

@@ -383,6 +383,8 @@ fn matching_with_hidden(folder: &Path, pattern: &str) -> Vec<PathBuf> {
         .flatten()
         .flatten()
         .filter(is_asked_for)
+        // The server ignores a folder such as `.git`.
+        .filter(|path| !path.is_dir())
         .collect()
 }
 
@@ -485,10 +487,12 @@ mod tests {
                 ("main", line),
                 ("d/.a", "port 1\n"),
                 ("d/b", "port 2\n"),
+                ("d/.g/c", "port 4\n"),
                 (".d/b", "port 3\n"),
             ];
             let (config, _folder) = read(&files, &[]);
             let config = config.with_hidden_files();
+            assert!(config.faults.is_empty(), "{:?}", config.faults);
             let words = config.all("port").flat_map(|line| &line.values);
             assert_eq!(words.map(Word::text).collect::<String>(), ports, "{line}");
         }
