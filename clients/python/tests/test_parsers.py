@@ -113,6 +113,24 @@ def test_a_busy_lock_if_the_connection_class_names_the_parser(api: Api, server: 
     check_busy_lock(api, api.client(server, connection_class=connection_class), server)
 
 
+@pytest.mark.parametrize("library", ["redis", "valkey"])
+def test_a_busy_lock_if_a_callback_switches_to_resp3(library: str, server: Server) -> None:
+    def switch(connection: Any) -> None:
+        connection.on_connect()
+        connection.send_command("HELLO", 3)
+        connection.read_response()
+
+    api = Api(library)
+    client = api.client(server, parser_class=api.parser, **{f"{library}_connect_func": switch})
+    check_busy_lock(api, client, server)
+
+
+def test_the_default_parser_costs_no_hello(api: Api, server: Server) -> None:
+    server.call("CONFIG", "RESETSTAT")
+    check_busy_lock(api, api.client(server), server)
+    assert b"cmdstat_hello" not in server.call("INFO", "commandstats")
+
+
 @pytest.mark.parametrize("forced", [{}, {"protocol": 3}], ids=["resp2", "resp3"])
 def test_a_parser_keeps_its_error_classes(api: Api, server: Server, forced: dict[str, int]) -> None:
     wrong_type = type("WrongType", (api.module.ResponseError,), {})

@@ -105,7 +105,7 @@ class Connection(ABC):
                 setattr(self.raw, name, None)
         try:
             await self._connect()
-            self._replace_resp3_parser()
+            await self._replace_resp3_parser()
         except BaseException:
             await self.close()
             raise
@@ -168,7 +168,7 @@ class Connection(ABC):
         except TimeoutError:
             raise self._library.timeout("timeout waiting for a reply") from None
 
-    def _replace_resp3_parser(self) -> None:
+    async def _replace_resp3_parser(self) -> None:
         """Gives a RESP2 connection a parser that can read its nil reply.
 
         The RESP3 parsers of redis-py and valkey-py take `$-1` for the start of a string, and wait
@@ -177,7 +177,11 @@ class Connection(ABC):
         """
         parser: Any = getattr(self.raw, "_parser", None)
         replacement = self._library.resp2_parser_for(parser)
-        if replacement and int(self.raw.protocol) == 2:
+        if not replacement or int(self.raw.protocol) != 2:
+            return
+        # A callback may have sent HELLO 3 by itself. Only RESP3 has maps.
+        [greeting] = await self.pipeline([(b"HELLO",)])
+        if not isinstance(greeting, dict):
             self.raw.set_parser(replacement)
             self.raw._parser.on_connect(self.raw)
             # A subclass may map further error codes to exceptions, such as a cluster's MOVED.

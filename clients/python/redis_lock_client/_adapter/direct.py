@@ -22,7 +22,8 @@ from .wrappers import sends_unseen
 # a blocked thread.
 DIRECT_WAIT = 0.05
 READ_SIZE = 256
-NIL = b"$-1\r\n"
+# In RESP2, and in the RESP3 that a connection class or a connect callback can choose.
+NILS = (b"$-1\r\n", b"_\r\n")
 # Passed instead of a reply if a worker has to read that reply with `Direct.finish`.
 UNREAD = object()
 
@@ -242,4 +243,4 @@ def _number_or_nil(line: bytes) -> object:
     """
     if line[:1] == b":" and line[-2:] == b"\r\n" and line[1:-2].removeprefix(b"-").isdigit():
         return int(line[1:])
-    return None if line == NIL else UNREAD
+    return None if line in NILS else UNREAD
