@@ -114,6 +114,37 @@ class ContextEndTest {
     }
 
     @Test
+    void theOriginalsAreDestroyedIfAPostProcessorHasReplacedThem() {
+        end();
+        List<Object> instances = new ArrayList<>();
+        ClientResources otherResources = ClientResources.create();
+        beans.addBeanPostProcessor(
+                new DestructionAwareBeanPostProcessor() {
+                    @Override
+                    public Object postProcessAfterInitialization(Object bean, String name) {
+                        return switch (name) {
+                            case "factory" -> newFactory();
+                            case "resources" -> otherResources;
+                            default -> bean;
+                        };
+                    }
+
+                    @Override
+                    public void postProcessBeforeDestruction(Object bean, String name) {
+                        instances.add(bean);
+                    }
+                });
+        LettuceConnectionFactory factory = newFactory();
+        create("resources", RESOURCES);
+        create("factory", factory, "resources");
+        createLocks(true);
+        Object locks = beans.getBean("locks");
+        beans.destroySingletons();
+        otherResources.shutdown();
+        assertEquals(List.of(locks, factory, RESOURCES), instances);
+    }
+
+    @Test
     void theResourcesAreDestroyedAlthoughTheFactoryFails() {
         end();
         create("resources", RESOURCES);
