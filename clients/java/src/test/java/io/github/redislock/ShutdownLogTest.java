@@ -31,14 +31,15 @@ class ShutdownLogTest {
             }
             Logger logger = Logger.getLogger("io.github.redislock");
             switch (setting) {
-                case "offBefore" -> {
-                    // The factory is not started, so nothing connects.
-                    new SpringConnector(new JedisConnectionFactory()).close();
-                    logger.setLevel(Level.OFF);
-                }
+                case "rootOff" -> logger.getParent().setLevel(Level.OFF);
+                case "noHandlers" -> LogManager.getLogManager().reset();
                 case "filter" -> logger.setFilter(record -> false);
-                case "detached" -> logger.setUseParentHandlers(false);
-                default -> Log.prepareForShutdown();
+                default -> logger.setUseParentHandlers(!setting.equals("detached"));
+            }
+            // The factory is not started, so nothing connects.
+            new SpringConnector(new JedisConnectionFactory()).close();
+            if (setting.equals("offBefore")) {
+                logger.setLevel(Level.OFF);
             }
             LogManager.getLogManager().reset();
             if (setting.equals("offAfter")) {
@@ -56,6 +57,8 @@ class ShutdownLogTest {
         "handler, 1, 0",
         "offBefore, 0, 0",
         "offAfter, 0, 0",
+        "rootOff, 0, 0",
+        "noHandlers, 0, 0",
         "filter, 0, 0",
         "detached, 0, 0",
         "manager, 0, 0"
@@ -79,8 +82,18 @@ class ShutdownLogTest {
     @Test
     void commonsLoggingIsOptional() throws Exception {
         String classPath = CLASS_PATH.replace("commons-logging", "absent");
-        try (ChildJvm child = new ChildJvm(classPath, Program.class.getName(), "usual")) {
+        try (ChildJvm child = new ChildJvm(classPath, ResetProgram.class.getName())) {
             child.assertExits(0);
+        }
+    }
+
+    static final class ResetProgram {
+        private ResetProgram() {}
+
+        public static void main(String[] arguments) {
+            Log.prepareForShutdown();
+            LogManager.getLogManager().reset();
+            Log.warnNow("the event", "its cause");
         }
     }
 

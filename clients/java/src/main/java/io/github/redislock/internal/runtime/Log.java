@@ -13,10 +13,20 @@ public final class Log {
 
     private Log() {}
 
-    /** Keeps a logger that is switched off silent during the JVM's shutdown. May read files. */
+    /** Lets warnings reach Spring's log during the JVM's shutdown. May read files. */
     public static void prepareForShutdown() {
-        if (Lazy.IS_JAVA_UTIL_LOGGING) {
-            ShutdownLog.watchLevel();
+        // Without Spring, java.util.logging stays unloaded: the program may yet configure it.
+        if (hasSpring() && Lazy.IS_JAVA_UTIL_LOGGING) {
+            ShutdownLog.prepare();
+        }
+    }
+
+    private static boolean hasSpring() {
+        try {
+            Class.forName("org.springframework.core.SpringVersion");
+            return true;
+        } catch (ClassNotFoundException absent) {
+            return false;
         }
     }
 

@@ -24,6 +24,9 @@ final class ShutdownLog {
 
     private static final LevelWatch WATCH = new LevelWatch();
 
+    /** Whether the application had our warnings switched on when it created a connector. */
+    private static volatile boolean wasLogging;
+
     /** The JDK also clears a logger's level, right after it has closed that logger's handlers. */
     private static final class LevelWatch extends Handler {
         private volatile boolean wasOff;
@@ -46,17 +49,20 @@ final class ShutdownLog {
 
     private ShutdownLog() {}
 
-    static synchronized void watchLevel() {
-        if (HAS_DEFAULT_MANAGER && Stream.of(LOGGER.getHandlers()).noneMatch(WATCH::equals)) {
+    static synchronized void prepare() {
+        if (HAS_DEFAULT_MANAGER && LOGGER.isLoggable(Level.WARNING) && !lacksHandler()) {
+            wasLogging = true;
+            LOGGER.removeHandler(WATCH);
             LOGGER.addHandler(WATCH);
         }
     }
 
-    /** Returns whether java.util.logging would drop a warning only for lack of a handler. */
+    /** Returns whether java.util.logging would drop a warning only for the loss of its handlers. */
     static boolean isNeeded() {
-        if (!HAS_DEFAULT_MANAGER || !LOGGER.isLoggable(Level.WARNING) || WATCH.wasOff) {
-            return false;
-        }
+        return wasLogging && !WATCH.wasOff && LOGGER.isLoggable(Level.WARNING) && lacksHandler();
+    }
+
+    private static boolean lacksHandler() {
         for (Logger logger = LOGGER; logger != null; logger = logger.getParent()) {
             if (!logger.getUseParentHandlers()
                     || !Stream.of(logger.getHandlers()).allMatch(WATCH::equals)) {
