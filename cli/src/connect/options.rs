@@ -18,6 +18,7 @@ const DEFAULT_HOST: &str = "127.0.0.1";
 pub(crate) struct Options {
     /// The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat
     /// it for more Sentinels, cluster nodes or coordinators
+    #[allow(rustdoc::broken_intra_doc_links, reason = "the text of --help")]
     #[arg(short, long = "url", value_name = "URL", global = true)]
     pub(crate) urls: Vec<String>,
     /// The server's host, as for redis-cli

@@ -1,7 +1,7 @@
 //! `redis-lock setup` and `redis-lock remove`: add the module to the configuration of a server on this host, and take
 //! it out again.
 //!
-//! Both build a [`Plan`](plan::Plan), print it, and change files only with `--yes`. Neither restarts the server, sends
+//! Both build a [`Plan`], print it, and change files only with `--yes`. Neither restarts the server, sends
 //! it a command that changes anything, or touches its persistence and eviction settings.
 
 mod additions;
