@@ -172,7 +172,11 @@ impl<M: Module> Timer<M> {
             // module timer until a new one is the earliest. If both of our modules are due, each new timer would
             // otherwise come after the other module's.
             let now = monotonic_clock();
-            let period = -whole_millis(now.saturating_sub(armed.at));
+            // SAFETY: the function takes no arguments, and only reads the server's clock.
+            let server_now = unsafe { api!(RedisModule_MonotonicMicroseconds()) };
+            // The server adds the period to that unsigned clock, which may have been reset. The sum must not wrap.
+            let limit = server_now.saturating_sub(1_000);
+            let period = -whole_millis(now.saturating_sub(armed.at).min(limit));
             armed.stop(ctx);
             self.armed = Some(Armed::start::<M>(ctx, period, now));
         }

@@ -48,6 +48,11 @@ impl SetClock {
         written.expect("a clock to set");
     }
 
+    /// Makes a running server's own monotonic clock start again at zero.
+    pub fn reset_server_monotonic(&self) {
+        self.set_server_monotonic_ahead(i64::MIN / 1_000_000);
+    }
+
     /// Makes `command` use this clock.
     pub(super) fn give_to(&self, command: &mut Command) {
         let path = |name: &str| -> PathBuf { self.dir.path().join(name) };

@@ -7,8 +7,21 @@ use testkit::{Quorum, Server, SetClock, on_every_server, unix_millis, wait_until
 /// Longer than any quiet time, wait or test here.
 const JUMP_MS: i64 = 3_600_000;
 
-/// A jump ahead, and then one back. A negative offset could take the counter of a new machine below zero.
+/// A jump ahead, and then one back.
 const OFFSETS_MS: [i64; 2] = [JUMP_MS, 0];
+
+/// Pauses the server until a renewal is overdue, and calls `jump` just before the server resumes.
+fn assert_watchdog_survives_a_pause(server: &Server, jump: impl FnOnce()) {
+    let mut holder = server.raw();
+    holder.call("LOCK.ACQUIRE watched o 4500 WATCHDOG").as_int();
+    let deadline = server.deadline("watched");
+    let paused = server.pause();
+    wait_until("an overdue renewal", || unix_millis() > deadline - 2_900);
+    jump();
+    drop(paused);
+    wait_until("the first lease to end", || unix_millis() > deadline + 1);
+    assert!(server.call("LOCK.ACQUIRE watched rival 1000").is_nil());
+}
 
 on_every_server! {
     fn counter_jump_neither_shortens_nor_extends_the_quiet_time(flavour) needs(own_config) {
@@ -45,17 +58,16 @@ on_every_server! {
         let server = &quorum[0];
         clock.set_server_monotonic_ahead(JUMP_MS);
         take(server, "o");
-        let (mut waiter, mut holder) = (server.raw(), server.raw());
+        let mut waiter = server.raw();
         waiter.send(("LOCK.QACQUIRE", "k", "w", LONG, "BLOCK", JUMP_MS));
         server.wait_for_blocked(1);
-        holder.call("LOCK.ACQUIRE watched o 4500 WATCHDOG").as_int();
-        let deadline = server.deadline("watched");
-        let paused = server.pause();
-        wait_until("the renewal to be overdue", || unix_millis() > deadline - 2_900);
-        clock.set_server_monotonic_ahead(0);
-        drop(paused);
-        wait_until("the first lease to end", || unix_millis() > deadline + 1);
-        assert!(server.call("LOCK.ACQUIRE watched rival 1000").is_nil());
+        assert_watchdog_survives_a_pause(server, || clock.set_server_monotonic_ahead(0));
+    }
+
+    fn watchdog_survives_a_counter_reset_during_a_pause(flavour) needs(own_config) {
+        let clock = SetClock::new();
+        let server = Server::build(flavour).without_follower().clock(&clock).start();
+        assert_watchdog_survives_a_pause(&server, || clock.reset_server_monotonic());
     }
 
     fn counter_jump_does_not_end_a_wait_at_the_coordinator(flavour) needs(own_config) {
