@@ -7,7 +7,6 @@ import io.github.redislock.internal.adapter.CustomAdapter;
 import io.github.redislock.internal.adapter.Subscription;
 import io.github.redislock.internal.protocol.Errors;
 import io.github.redislock.internal.protocol.Request;
-import io.github.redislock.internal.runtime.Log;
 import io.github.redislock.internal.runtime.Scheduler;
 import io.github.redislock.internal.transport.Caller;
 import io.github.redislock.internal.transport.Transport;
@@ -30,7 +29,6 @@ public abstract class BuiltInConnector implements RedisConnector {
         transport = new Transport(adapter, Scheduler.SYSTEM);
         // The first owner reads random bytes and the name of the host, which no event loop may do.
         ThreadHolds.newOwner("");
-        Log.prepareForShutdown();
     }
 
     /** Returns the transport of a connector of this package, or a new one for any other. */

@@ -8,6 +8,7 @@ import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.Test;
 import org.springframework.aop.MethodBeforeAdvice;
 import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.beans.factory.config.BeanDefinitionHolder;
 import org.springframework.beans.factory.config.DestructionAwareBeanPostProcessor;
 import org.springframework.beans.factory.support.DefaultListableBeanFactory;
 import org.springframework.beans.factory.support.RootBeanDefinition;
@@ -24,6 +25,7 @@ import java.util.List;
 import java.util.Random;
 import java.util.Set;
 import java.util.concurrent.Executor;
+import java.util.concurrent.atomic.AtomicReference;
 
 /** Compares Spring's own order of destruction with ours. Runs with every version of Spring. */
 class ContextEndTest {
@@ -142,6 +144,21 @@ class ContextEndTest {
         beans.destroySingletons();
         otherResources.shutdown();
         assertEquals(List.of(locks, factory, RESOURCES), instances);
+    }
+
+    @Test
+    void resourcesThatAreAnInnerBeanAreDestroyedLast() {
+        end();
+        create("executor", new Object());
+        disposable.add(RESOURCES);
+        RootBeanDefinition inner = new RootBeanDefinition(ClientResources.class, () -> RESOURCES);
+        RootBeanDefinition outer = new RootBeanDefinition(AtomicReference.class);
+        outer.getConstructorArgumentValues()
+                .addGenericArgumentValue(new BeanDefinitionHolder(inner, "inner"));
+        beans.registerBeanDefinition("configuration", outer);
+        create("factory", newFactory(), "configuration");
+        createLocks(true);
+        assertOrder("locks", "executor", "factory", "inner");
     }
 
     @Test
