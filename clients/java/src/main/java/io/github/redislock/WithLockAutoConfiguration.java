@@ -2,6 +2,7 @@ package io.github.redislock;
 
 import io.github.redislock.internal.api.annotation.ClassProxies;
 import io.github.redislock.internal.api.annotation.EarlyBeans;
+import io.github.redislock.internal.runtime.Log;
 
 import org.springframework.aop.config.AopConfigUtils;
 import org.springframework.aop.framework.autoproxy.AbstractAdvisorAutoProxyCreator;
@@ -27,6 +28,11 @@ import org.springframework.core.Ordered;
 @AutoConfigureOrder(Ordered.LOWEST_PRECEDENCE)
 @SuppressWarnings("PMD.UseUtilityClass") // Spring instantiates it.
 public class WithLockAutoConfiguration {
+    static {
+        // Only this configuration also applies to an application without a SpringConnector.
+        Log.prepareForShutdown();
+    }
+
     @Bean(name = WithLockAdvisor.NAME, autowireCandidate = false)
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     static WithLockAdvisor withLockAdvisor() {

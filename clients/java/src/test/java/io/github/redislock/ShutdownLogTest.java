@@ -1,6 +1,7 @@
 package io.github.redislock;
 
 import io.github.redislock.internal.runtime.Log;
+import io.github.redislock.testing.MemoryServer;
 
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -36,8 +37,12 @@ class ShutdownLogTest {
                 case "filter" -> logger.setFilter(record -> false);
                 default -> logger.setUseParentHandlers(!setting.equals("detached"));
             }
-            // The factory is not started, so nothing connects.
-            new SpringConnector(new JedisConnectionFactory()).close();
+            switch (setting) {
+                case "withoutSpring" -> new MemoryServer().close();
+                case "autoConfiguration" -> WithLockAutoConfiguration.withLockProxies();
+                // The factory is not started, so nothing connects.
+                default -> new SpringConnector(new JedisConnectionFactory()).close();
+            }
             if (setting.equals("offBefore")) {
                 logger.setLevel(Level.OFF);
             }
@@ -54,6 +59,8 @@ class ShutdownLogTest {
     @ParameterizedTest
     @CsvSource({
         "usual, 1, 1",
+        "autoConfiguration, 1, 1",
+        "withoutSpring, 0, 0",
         "handler, 1, 0",
         "offBefore, 0, 0",
         "offAfter, 0, 0",

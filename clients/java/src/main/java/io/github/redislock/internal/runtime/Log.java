@@ -13,20 +13,13 @@ public final class Log {
 
     private Log() {}
 
-    /** Lets warnings reach Spring's log during the JVM's shutdown. May read files. */
+    /**
+     * Lets warnings reach Spring's log during the JVM's shutdown. Call it only under Spring: it
+     * loads java.util.logging, which another program may yet want to configure.
+     */
     public static void prepareForShutdown() {
-        // Without Spring, java.util.logging stays unloaded: the program may yet configure it.
-        if (hasSpring() && Lazy.IS_JAVA_UTIL_LOGGING) {
+        if (Lazy.IS_JAVA_UTIL_LOGGING) {
             ShutdownLog.prepare();
-        }
-    }
-
-    private static boolean hasSpring() {
-        try {
-            Class.forName("org.springframework.core.SpringVersion");
-            return true;
-        } catch (ClassNotFoundException absent) {
-            return false;
         }
     }
 

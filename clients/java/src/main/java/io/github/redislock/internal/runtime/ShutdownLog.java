@@ -24,7 +24,7 @@ final class ShutdownLog {
 
     private static final LevelWatch WATCH = new LevelWatch();
 
-    /** Whether the application had our warnings switched on when it created a connector. */
+    /** Whether the application had our warnings switched on at a call of {@link #prepare}. */
     private static volatile boolean wasLogging;
 
     /** The JDK also clears a logger's level, right after it has closed that logger's handlers. */
