@@ -168,7 +168,8 @@ def hidden_includes_give_no_false_advice(options: Namespace, flavour: str) -> No
         restart(server)
         server.wait_until_synced()
         _, report = shell_with_the_deb(options, server).run("redis-lock doctor --best-effort")
-        assert not re.search(f"{server}: .*(cannot read|will drop|second primary|absolute dir)", report), report
+        false_advice = "cannot read|will drop|second primary|absolute dir"
+        assert not re.search(f"{server}: .*({false_advice})", report), report
         assert re.search(f"{server}: .*replicaof is set in an included file", report), report
 
         plan = configure(options, server, "setup", status=1)
