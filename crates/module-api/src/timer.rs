@@ -142,15 +142,18 @@ impl<M: Module> Timer<M> {
             armed.stop(ctx);
         }
         self.armed = Some(Armed::new::<M>(ctx, now, wait));
-        // Also set the precise timer, because the server timer alone can fire late.
-        //
-        // Skip this for a zero delay. If `on_fire` rearms with a zero delay, the server waits a millisecond, which
-        // keeps unfinished work from causing a busy loop.
-        if wait > 0
-            && let Some(precise) = self
-                .precise
-                .get_or_init(|| Precise::new::<Self>(ctx, M::TITLE))
-        {
+        self.set_precise(ctx, wait);
+    }
+
+    /// Sets the precise timer for a new server timer, which alone can fire late.
+    ///
+    /// With a zero delay, it only rescues a server timer that a step back of the server's clock has stalled. If
+    /// `on_fire` rearms with that delay, the server waits a millisecond, which keeps unfinished work from causing a
+    /// busy loop.
+    fn set_precise(&self, ctx: Context<'_>, wait: u64) {
+        let wait = if wait == 0 { OVERDUE_US } else { wait };
+        let create = || Precise::new::<Self>(ctx, M::TITLE);
+        if let Some(precise) = self.precise.get_or_init(create) {
             precise.set(Duration::from_micros(wait));
         }
     }
@@ -179,6 +182,7 @@ impl<M: Module> Timer<M> {
             let period = -whole_millis(now.saturating_sub(armed.at).min(limit));
             armed.stop(ctx);
             self.armed = Some(Armed::start::<M>(ctx, period, now));
+            self.set_precise(ctx, 0);
         }
     }
 
