@@ -70,6 +70,25 @@ on_every_server! {
         assert_watchdog_survives_a_pause(&server, || clock.reset_server_monotonic());
     }
 
+    /// The slow command runs in the same turn of the event loop, between the `timerfd` and the server's timers.
+    fn watchdog_survives_a_step_back_just_after_its_timerfd_has_fired(flavour) needs(own_config) {
+        let clock = SetClock::new();
+        let server = Server::build(flavour).without_follower().clock(&clock).start();
+        clock.set_server_monotonic_ahead(JUMP_MS);
+        let mut holder = server.raw();
+        holder.call("LOCK.ACQUIRE k o 6000 WATCHDOG").as_int();
+        let deadline = server.deadline("k");
+        let paused = server.pause();
+        wait_until("an overdue renewal", || unix_millis() > deadline - 3_900);
+        holder.send("DEBUG SLEEP 1");
+        drop(paused);
+        wait_until("the middle of the slow command", || unix_millis() > deadline - 3_400);
+        clock.set_server_monotonic_ahead(0);
+        assert_eq!(holder.read(), "OK");
+        wait_until("the first lease to end", || unix_millis() > deadline + 1);
+        assert!(server.call("LOCK.ACQUIRE k rival 1000").is_nil());
+    }
+
     fn counter_jump_does_not_end_a_wait_at_the_coordinator(flavour) needs(own_config) {
         let clock = SetClock::new();
         let quorum = Quorum::start_all([Server::build(flavour).without_follower().aof().clock(&clock)]);
