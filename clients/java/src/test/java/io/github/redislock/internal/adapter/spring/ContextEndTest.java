@@ -8,6 +8,7 @@ import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.Test;
 import org.springframework.aop.MethodBeforeAdvice;
 import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.beans.factory.config.AbstractFactoryBean;
 import org.springframework.beans.factory.config.BeanDefinitionHolder;
 import org.springframework.beans.factory.config.DestructionAwareBeanPostProcessor;
 import org.springframework.beans.factory.support.DefaultListableBeanFactory;
@@ -146,12 +147,33 @@ class ContextEndTest {
         assertEquals(List.of(locks, factory, RESOURCES), instances);
     }
 
+    static class ResourcesFactory extends AbstractFactoryBean<ClientResources> {
+        @Override
+        public Class<?> getObjectType() {
+            return ClientResources.class;
+        }
+
+        @Override
+        protected ClientResources createInstance() {
+            return RESOURCES;
+        }
+    }
+
     @Test
     void resourcesThatAreAnInnerBeanAreDestroyedLast() {
+        assertInnerBeanIsDestroyedLast(RESOURCES);
+    }
+
+    @Test
+    void anInnerFactoryBeanOfResourcesIsDestroyedLast() {
+        assertInnerBeanIsDestroyedLast(new ResourcesFactory());
+    }
+
+    private void assertInnerBeanIsDestroyedLast(Object bean) {
         end();
         create("executor", new Object());
-        disposable.add(RESOURCES);
-        RootBeanDefinition inner = new RootBeanDefinition(ClientResources.class, () -> RESOURCES);
+        disposable.add(bean);
+        RootBeanDefinition inner = new RootBeanDefinition(Object.class, () -> bean);
         RootBeanDefinition outer = new RootBeanDefinition(AtomicReference.class);
         outer.getConstructorArgumentValues()
                 .addGenericArgumentValue(new BeanDefinitionHolder(inner, "inner"));
