@@ -2,7 +2,6 @@ package io.github.redislock;
 
 import io.github.redislock.internal.adapter.spring.SpringAdapter;
 import io.github.redislock.internal.api.BuiltInConnector;
-import io.github.redislock.internal.runtime.Log;
 import io.github.redislock.internal.runtime.Scheduler;
 import io.github.redislock.internal.transport.Transport;
 
@@ -33,7 +32,6 @@ public final class SpringConnector extends BuiltInConnector {
      */
     public SpringConnector(RedisConnectionFactory factory) {
         super(SpringAdapter.of(Objects.requireNonNull(factory, "factory")));
-        Log.prepareForShutdown();
         Transport transport = transportOf(this);
         // Loading a Redis client's classes can take longer than the first tryLock() waits.
         CompletableFuture<Void> connected =

@@ -28,11 +28,6 @@ import org.springframework.core.Ordered;
 @AutoConfigureOrder(Ordered.LOWEST_PRECEDENCE)
 @SuppressWarnings("PMD.UseUtilityClass") // Spring instantiates it.
 public class WithLockAutoConfiguration {
-    static {
-        // Only this configuration also applies to an application without a SpringConnector.
-        Log.prepareForShutdown();
-    }
-
     @Bean(name = WithLockAdvisor.NAME, autowireCandidate = false)
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     static WithLockAdvisor withLockAdvisor() {
@@ -66,6 +61,18 @@ public class WithLockAutoConfiguration {
                 AopConfigUtils.registerAutoProxyCreatorIfNecessary((BeanDefinitionRegistry) beans);
             }
             ClassProxies.request(beans);
+        };
+    }
+
+    /** It is here because only this configuration also applies without a connection factory. */
+    @Bean(name = "io.github.redislock.shutdownLog", autowireCandidate = false)
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    static BeanFactoryPostProcessor shutdownLog() {
+        return beans -> {
+            // Boot registers this bean after it has configured logging.
+            if (beans.containsBean("springBootLoggingSystem")) {
+                Log.prepareForShutdown();
+            }
         };
     }
 }

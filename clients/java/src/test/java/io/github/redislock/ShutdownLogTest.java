@@ -7,6 +7,10 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.beans.factory.support.DefaultListableBeanFactory;
+import org.springframework.boot.context.logging.LoggingApplicationListener;
+import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.data.redis.connection.jedis.JedisConnectionFactory;
 
 import java.util.logging.ConsoleHandler;
@@ -37,11 +41,12 @@ class ShutdownLogTest {
                 case "filter" -> logger.setFilter(record -> false);
                 default -> logger.setUseParentHandlers(!setting.equals("detached"));
             }
-            switch (setting) {
-                case "withoutSpring" -> new MemoryServer().close();
-                case "autoConfiguration" -> WithLockAutoConfiguration.withLockProxies();
-                // The factory is not started, so nothing connects.
-                default -> new SpringConnector(new JedisConnectionFactory()).close();
+            if (setting.equals("withoutSpring")) {
+                new MemoryServer().close();
+            } else {
+                DefaultListableBeanFactory beans = new DefaultListableBeanFactory();
+                beans.registerSingleton(LoggingApplicationListener.LOGGING_SYSTEM_BEAN_NAME, "");
+                WithLockAutoConfiguration.shutdownLog().postProcessBeanFactory(beans);
             }
             if (setting.equals("offBefore")) {
                 logger.setLevel(Level.OFF);
@@ -59,7 +64,6 @@ class ShutdownLogTest {
     @ParameterizedTest
     @CsvSource({
         "usual, 1, 1",
-        "autoConfiguration, 1, 1",
         "withoutSpring, 0, 0",
         "handler, 1, 0",
         "offBefore, 0, 0",
@@ -83,6 +87,30 @@ class ShutdownLogTest {
             child.assertExits(0);
             child.assertPrinted(all, "the event");
             child.assertPrinted(commons, "[WARN] redislock - the event");
+        }
+    }
+
+    static final class LateProgram {
+        private LateProgram() {}
+
+        public static void main(String[] arguments) {
+            if (arguments[0].equals("import")) {
+                new AnnotationConfigApplicationContext(WithLockAutoConfiguration.class).close();
+            } else {
+                // The factory is not started, so nothing connects.
+                new SpringConnector(new JedisConnectionFactory()).close();
+            }
+            System.setProperty("java.util.logging.manager", OtherManager.class.getName());
+            System.out.println(LogManager.getLogManager().getClass().getName());
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"import", "connector"})
+    void aProgramWithoutBootCanConfigureLoggingLater(String use) throws Exception {
+        try (ChildJvm child = new ChildJvm(CLASS_PATH, LateProgram.class.getName(), use)) {
+            child.assertExits(0);
+            child.assertPrinted(1, OtherManager.class.getName());
         }
     }
 

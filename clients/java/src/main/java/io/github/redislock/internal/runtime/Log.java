@@ -14,8 +14,8 @@ public final class Log {
     private Log() {}
 
     /**
-     * Lets warnings reach Spring's log during the JVM's shutdown. Call it only under Spring: it
-     * loads java.util.logging, which another program may yet want to configure.
+     * Lets warnings reach Spring's log during the JVM's shutdown. Call it after logging is
+     * configured: it loads java.util.logging, which reads its system properties only once.
      */
     public static void prepareForShutdown() {
         if (Lazy.IS_JAVA_UTIL_LOGGING) {
