@@ -8,11 +8,14 @@ import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.Test;
 import org.springframework.aop.MethodBeforeAdvice;
 import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.beans.factory.FactoryBean;
 import org.springframework.beans.factory.config.AbstractFactoryBean;
 import org.springframework.beans.factory.config.BeanDefinitionHolder;
 import org.springframework.beans.factory.config.DestructionAwareBeanPostProcessor;
+import org.springframework.beans.factory.config.ListFactoryBean;
 import org.springframework.beans.factory.support.DefaultListableBeanFactory;
 import org.springframework.beans.factory.support.RootBeanDefinition;
+import org.springframework.core.OverridingClassLoader;
 import org.springframework.data.redis.connection.RedisConnectionFactory;
 import org.springframework.data.redis.connection.RedisStandaloneConfiguration;
 import org.springframework.data.redis.connection.lettuce.LettuceClientConfiguration;
@@ -147,7 +150,8 @@ class ContextEndTest {
         assertEquals(List.of(locks, factory, RESOURCES), instances);
     }
 
-    static class ResourcesFactory extends AbstractFactoryBean<ClientResources> {
+    /** Its type argument does not name the product. */
+    static class ResourcesFactory extends AbstractFactoryBean<Object> {
         @Override
         public Class<?> getObjectType() {
             return ClientResources.class;
@@ -169,7 +173,54 @@ class ContextEndTest {
         assertInnerBeanIsDestroyedLast(new ResourcesFactory());
     }
 
+    @Test
+    void anInnerFactoryBeanOfAnotherTypeKeepsItsPlace() {
+        ListFactoryBean list = new ListFactoryBean();
+        list.setSourceList(List.of());
+        createFactoryWithInnerBean(list);
+        assertOrder("locks", "inner", "executor", "factory");
+    }
+
+    static class Absent {}
+
+    public static class OptionalFactory implements FactoryBean<List<Absent>> {
+        @Override
+        public List<Absent> getObject() {
+            return List.of();
+        }
+
+        @Override
+        public Class<?> getObjectType() {
+            return List.class;
+        }
+    }
+
+    @Test
+    void aFactoryBeanMayNameAnAbsentClass() throws Exception {
+        ClassLoader loader =
+                new OverridingClassLoader(getClass().getClassLoader()) {
+                    @Override
+                    protected Class<?> loadClassForOverriding(String name)
+                            throws ClassNotFoundException {
+                        if (name.equals(Absent.class.getName())) {
+                            throw new ClassNotFoundException(name);
+                        }
+                        return name.startsWith(ContextEndTest.class.getName())
+                                ? super.loadClassForOverriding(name)
+                                : null;
+                    }
+                };
+        Class<?> type = loader.loadClass(OptionalFactory.class.getName());
+        createFactoryWithInnerBean(type.getConstructor().newInstance());
+        assertOrder("locks", "inner", "executor", "factory");
+    }
+
     private void assertInnerBeanIsDestroyedLast(Object bean) {
+        createFactoryWithInnerBean(bean);
+        assertOrder("locks", "executor", "factory", "inner");
+    }
+
+    private void createFactoryWithInnerBean(Object bean) {
         end();
         create("executor", new Object());
         disposable.add(bean);
@@ -180,7 +231,6 @@ class ContextEndTest {
         beans.registerBeanDefinition("configuration", outer);
         create("factory", newFactory(), "configuration");
         createLocks(true);
-        assertOrder("locks", "executor", "factory", "inner");
     }
 
     @Test
