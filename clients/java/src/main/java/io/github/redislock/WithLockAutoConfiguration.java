@@ -69,8 +69,9 @@ public class WithLockAutoConfiguration {
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     static BeanFactoryPostProcessor shutdownLog() {
         return beans -> {
-            // Boot registers this bean after it has configured logging.
-            if (beans.containsBean("springBootLoggingSystem")) {
+            // With this bean, Boot has configured logging, unless it was told not to.
+            String system = System.getProperty("org.springframework.boot.logging.LoggingSystem");
+            if (beans.containsBean("springBootLoggingSystem") && !"none".equals(system)) {
                 Log.prepareForShutdown();
             }
         };

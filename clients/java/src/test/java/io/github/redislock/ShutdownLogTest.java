@@ -10,6 +10,7 @@ import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.beans.factory.support.DefaultListableBeanFactory;
 import org.springframework.boot.context.logging.LoggingApplicationListener;
+import org.springframework.boot.logging.LoggingSystem;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.data.redis.connection.jedis.JedisConnectionFactory;
 
@@ -25,6 +26,12 @@ class ShutdownLogTest {
 
     /** Stands for Log4j's manager, which needs no handlers. */
     public static class OtherManager extends LogManager {}
+
+    private static void prepareAsUnderBoot() {
+        DefaultListableBeanFactory beans = new DefaultListableBeanFactory();
+        beans.registerSingleton(LoggingApplicationListener.LOGGING_SYSTEM_BEAN_NAME, "");
+        WithLockAutoConfiguration.shutdownLog().postProcessBeanFactory(beans);
+    }
 
     static final class Program {
         private Program() {}
@@ -44,9 +51,7 @@ class ShutdownLogTest {
             if (setting.equals("withoutSpring")) {
                 new MemoryServer().close();
             } else {
-                DefaultListableBeanFactory beans = new DefaultListableBeanFactory();
-                beans.registerSingleton(LoggingApplicationListener.LOGGING_SYSTEM_BEAN_NAME, "");
-                WithLockAutoConfiguration.shutdownLog().postProcessBeanFactory(beans);
+                prepareAsUnderBoot();
             }
             if (setting.equals("offBefore")) {
                 logger.setLevel(Level.OFF);
@@ -96,6 +101,9 @@ class ShutdownLogTest {
         public static void main(String[] arguments) {
             if (arguments[0].equals("import")) {
                 new AnnotationConfigApplicationContext(WithLockAutoConfiguration.class).close();
+            } else if (arguments[0].equals("none")) {
+                System.setProperty(LoggingSystem.SYSTEM_PROPERTY, LoggingSystem.NONE);
+                prepareAsUnderBoot();
             } else {
                 // The factory is not started, so nothing connects.
                 new SpringConnector(new JedisConnectionFactory()).close();
@@ -106,8 +114,8 @@ class ShutdownLogTest {
     }
 
     @ParameterizedTest
-    @ValueSource(strings = {"import", "connector"})
-    void aProgramWithoutBootCanConfigureLoggingLater(String use) throws Exception {
+    @ValueSource(strings = {"import", "connector", "none"})
+    void aProgramWithoutBootsLoggingCanConfigureLoggingLater(String use) throws Exception {
         try (ChildJvm child = new ChildJvm(CLASS_PATH, LateProgram.class.getName(), use)) {
             child.assertExits(0);
             child.assertPrinted(1, OtherManager.class.getName());
