@@ -1,8 +1,8 @@
 package io.github.redislock;
 
+import io.github.redislock.internal.adapter.spring.BootLogging;
 import io.github.redislock.internal.api.annotation.ClassProxies;
 import io.github.redislock.internal.api.annotation.EarlyBeans;
-import io.github.redislock.internal.runtime.Log;
 
 import org.springframework.aop.config.AopConfigUtils;
 import org.springframework.aop.framework.autoproxy.AbstractAdvisorAutoProxyCreator;
@@ -68,12 +68,6 @@ public class WithLockAutoConfiguration {
     @Bean(name = "io.github.redislock.shutdownLog", autowireCandidate = false)
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     static BeanFactoryPostProcessor shutdownLog() {
-        return beans -> {
-            // With this bean, Boot has configured logging, unless it was told not to.
-            String system = System.getProperty("org.springframework.boot.logging.LoggingSystem");
-            if (beans.containsBean("springBootLoggingSystem") && !"none".equals(system)) {
-                Log.prepareForShutdown();
-            }
-        };
+        return BootLogging::prepareForShutdown;
     }
 }
