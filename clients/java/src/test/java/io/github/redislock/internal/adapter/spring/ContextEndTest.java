@@ -1,6 +1,7 @@
 package io.github.redislock.internal.adapter.spring;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
 
 import io.lettuce.core.resource.ClientResources;
 
@@ -11,6 +12,7 @@ import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.beans.factory.FactoryBean;
 import org.springframework.beans.factory.config.AbstractFactoryBean;
 import org.springframework.beans.factory.config.BeanDefinitionHolder;
+import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.DestructionAwareBeanPostProcessor;
 import org.springframework.beans.factory.config.ListFactoryBean;
 import org.springframework.beans.factory.support.DefaultListableBeanFactory;
@@ -22,6 +24,7 @@ import org.springframework.data.redis.connection.lettuce.LettuceClientConfigurat
 import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
 import org.springframework.scheduling.annotation.AsyncAnnotationAdvisor;
 
+import java.lang.ref.WeakReference;
 import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.HashSet;
@@ -179,6 +182,29 @@ class ContextEndTest {
         list.setSourceList(List.of());
         createFactoryWithInnerBean(list);
         assertOrder("locks", "inner", "executor", "factory");
+    }
+
+    @Test
+    void innerResourcesAreDestroyedLastIfAnEarlierPostProcessorEndsTheChain() {
+        beans.addBeanPostProcessor(
+                new BeanPostProcessor() {
+                    @Override
+                    public Object postProcessAfterInitialization(Object bean, String name) {
+                        return null;
+                    }
+                });
+        assertInnerBeanIsDestroyedLast(RESOURCES);
+    }
+
+    @Test
+    @SuppressWarnings("PMD.DoNotCallGarbageCollectionExplicitly") // Only that shows a leak.
+    void aRemovedFactoryBeanIsCollected() {
+        end();
+        beans.registerBeanDefinition("unused", new RootBeanDefinition(ResourcesFactory.class));
+        WeakReference<Object> unused = new WeakReference<>(beans.getBean("&unused"));
+        beans.removeBeanDefinition("unused");
+        System.gc();
+        assertNull(unused.get());
     }
 
     static class Absent {}
