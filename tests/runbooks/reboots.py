@@ -204,9 +204,18 @@ def two_primaries_on_one_host(shard, systemd):
         list(threads.map(systemd.run_hook, primaries))
     assert not any(map(is_primary, primaries))
     logs = "".join(node.log() for node in shard.processes)
-    starts = re.findall(r"^\S+ (.*?) . Starting a failover election", logs, re.M)
-    first, second = sorted(datetime.strptime(f"{one}Z", "%d %b %Y %H:%M:%S.%f%z") for one in starts)
-    assert (second - first).total_seconds() > 0.25
+    first_election, second_election = logged_times(logs, "Starting a failover election")
+    first_proof, _ = logged_times(logs, "<lock> redis-lock: accepted the old primary's proof")
+    # A hook keeps its turn until the successor has the proof.
+    assert second_election >= first_proof
+    # A turn takes about a second on Redis, but can take less than a tenth on Valkey.
+    if b"valkey_version" not in neighbour.call("INFO", "server"):
+        assert (second_election - first_election).total_seconds() > 0.25
+
+
+def logged_times(logs, words):
+    times = re.findall(rf"^\S+ (.*?) . {words}", logs, re.M)
+    return sorted(datetime.strptime(f"{one}Z", "%d %b %Y %H:%M:%S.%f%z") for one in times)
 
 
 def hooks_die_during_their_pause(shard, systemd):
