@@ -23,6 +23,11 @@ fn assert_watchdog_survives_a_pause(server: &Server, jump: impl FnOnce()) {
     assert!(server.call("LOCK.ACQUIRE watched rival 1000").is_nil());
 }
 
+/// Undoes a step back. Under Valgrind a server is stopped with `SIGTERM`, on which only its cron acts.
+fn resume_cron(clock: &SetClock) {
+    clock.set_server_monotonic_ahead(JUMP_MS);
+}
+
 on_every_server! {
     fn counter_jump_neither_shortens_nor_extends_the_quiet_time(flavour) needs(own_config) {
         let clock = SetClock::new();
@@ -34,6 +39,7 @@ on_every_server! {
             assert_eq!(server.call("LOCK.ACQUIRE k o 1000").error_code(), Some("QUIET"));
             assert!((300_000..=before).contains(&quiet_ms()), "{offset}");
         }
+        resume_cron(&clock);
     }
 
     fn watchdog_keeps_renewing_after_a_counter_jump(flavour) needs(own_config) {
@@ -49,6 +55,7 @@ on_every_server! {
             assert!(server.call("LOCK.ACQUIRE k rival 1000").is_nil(), "{offset}");
         }
         assert_eq!(*holder.call("LOCK.INFO k").field("token"), token);
+        resume_cron(&clock);
     }
 
     /// As when a virtual machine is migrated: the server wakes up with the timers of both modules due.
@@ -62,12 +69,14 @@ on_every_server! {
         waiter.send(("LOCK.QACQUIRE", "k", "w", LONG, "BLOCK", JUMP_MS));
         server.wait_for_blocked(1);
         assert_watchdog_survives_a_pause(server, || clock.set_server_monotonic_ahead(0));
+        resume_cron(&clock);
     }
 
     fn watchdog_survives_a_counter_reset_during_a_pause(flavour) needs(own_config) {
         let clock = SetClock::new();
         let server = Server::build(flavour).without_follower().clock(&clock).start();
         assert_watchdog_survives_a_pause(&server, || clock.reset_server_monotonic());
+        resume_cron(&clock);
     }
 
     /// The slow command runs in the same turn of the event loop, between the `timerfd` and the server's timers.
@@ -87,6 +96,7 @@ on_every_server! {
         assert_eq!(holder.read(), "OK");
         wait_until("the first lease to end", || unix_millis() > deadline + 1);
         assert!(server.call("LOCK.ACQUIRE k rival 1000").is_nil());
+        resume_cron(&clock);
     }
 
     fn counter_jump_does_not_end_a_wait_at_the_coordinator(flavour) needs(own_config) {
@@ -104,5 +114,6 @@ on_every_server! {
         }
         assert_eq!(quorum[0].call("LOCK.QRELEASE k o"), 1);
         assert!(waiter.read().items()[0].as_int() > token);
+        resume_cron(&clock);
     }
 }
