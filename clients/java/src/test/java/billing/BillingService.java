@@ -5,6 +5,7 @@ import io.github.redislock.LockHandle;
 import io.github.redislock.LockOptions;
 import io.github.redislock.RedisLocks;
 import io.github.redislock.RedisLocksAutoConfiguration;
+import io.github.redislock.WithLockAutoConfiguration;
 import io.github.redislock.internal.runtime.Log;
 import io.micrometer.core.instrument.logging.LoggingMeterRegistry;
 
@@ -35,7 +36,7 @@ import java.util.stream.Stream;
  * A service whose shutdown waits for a Quartz job. Its connection factory depends on the scheduler,
  * and on a registry that pushes. The job reports to the service's log.
  */
-@ImportAutoConfiguration(RedisLocksAutoConfiguration.class)
+@ImportAutoConfiguration({RedisLocksAutoConfiguration.class, WithLockAutoConfiguration.class})
 @Configuration(proxyBeanMethods = false)
 public class BillingService {
     private static final org.apache.commons.logging.Log LOG = LogFactory.getLog("billing");
