@@ -186,6 +186,32 @@ class ContextEndTest {
 
     @Test
     void innerResourcesAreDestroyedLastIfAnEarlierPostProcessorEndsTheChain() {
+        endPostProcessorChain();
+        assertInnerBeanIsDestroyedLast(RESOURCES);
+    }
+
+    @Test
+    void anInnerFactoryBeanIsDestroyedLastIfAnEarlierPostProcessorEndsTheChain() {
+        endPostProcessorChain();
+        assertInnerBeanIsDestroyedLast(new ResourcesFactory());
+    }
+
+    @Test
+    @SuppressWarnings("PMD.DoNotCallGarbageCollectionExplicitly") // Nothing holds the replacement.
+    void anInnerFactoryBeanIsDestroyedLastIfAnEarlierPostProcessorReplacesIt() {
+        beans.addBeanPostProcessor(
+                new BeanPostProcessor() {
+                    @Override
+                    public Object postProcessBeforeInitialization(Object bean, String name) {
+                        return bean instanceof ResourcesFactory ? new ResourcesFactory() : bean;
+                    }
+                });
+        createFactoryWithInnerBean(new ResourcesFactory());
+        System.gc();
+        assertOrder("locks", "executor", "factory", "inner");
+    }
+
+    private void endPostProcessorChain() {
         beans.addBeanPostProcessor(
                 new BeanPostProcessor() {
                     @Override
@@ -193,7 +219,35 @@ class ContextEndTest {
                         return null;
                     }
                 });
-        assertInnerBeanIsDestroyedLast(RESOURCES);
+    }
+
+    @Test
+    void syntheticInnerResourcesAreDestroyedLast() {
+        createFactoryWithInnerBean(RESOURCES, true);
+        assertOrder("locks", "executor", "factory", "inner");
+    }
+
+    @Test
+    void aSyntheticInnerFactoryBeanOfResourcesIsDestroyedLast() {
+        createFactoryWithInnerBean(new ResourcesFactory(), true);
+        assertOrder("locks", "executor", "factory", "inner");
+    }
+
+    @Test
+    void aSyntheticFactoryBeanThatFailsToNameItsTypeKeepsItsPlace() {
+        end();
+        ListFactoryBean list =
+                new ListFactoryBean() {
+                    @Override
+                    @SuppressWarnings("rawtypes") // The signature is Spring's.
+                    public Class<List> getObjectType() {
+                        throw new AssertionError("a failure that the test asks for");
+                    }
+                };
+        list.setSourceList(List.of());
+        createWithInnerBean("other", "list", list, true);
+        createFactoryWithInnerBean(RESOURCES);
+        assertOrder("locks", "executor", "list", "factory", "inner");
     }
 
     @Test
@@ -247,16 +301,27 @@ class ContextEndTest {
     }
 
     private void createFactoryWithInnerBean(Object bean) {
+        createFactoryWithInnerBean(bean, false);
+    }
+
+    private void createFactoryWithInnerBean(Object bean, boolean isSynthetic) {
         end();
         create("executor", new Object());
-        disposable.add(bean);
-        RootBeanDefinition inner = new RootBeanDefinition(Object.class, () -> bean);
-        RootBeanDefinition outer = new RootBeanDefinition(AtomicReference.class);
-        outer.getConstructorArgumentValues()
-                .addGenericArgumentValue(new BeanDefinitionHolder(inner, "inner"));
-        beans.registerBeanDefinition("configuration", outer);
+        createWithInnerBean("configuration", "inner", bean, isSynthetic);
         create("factory", newFactory(), "configuration");
         createLocks(true);
+    }
+
+    private void createWithInnerBean(
+            String name, String innerName, Object bean, boolean isSynthetic) {
+        disposable.add(bean);
+        RootBeanDefinition inner = new RootBeanDefinition(Object.class, () -> bean);
+        inner.setSynthetic(isSynthetic);
+        RootBeanDefinition outer = new RootBeanDefinition(AtomicReference.class);
+        outer.getConstructorArgumentValues()
+                .addGenericArgumentValue(new BeanDefinitionHolder(inner, innerName));
+        beans.registerBeanDefinition(name, outer);
+        beans.getBean(name);
     }
 
     @Test
