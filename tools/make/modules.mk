@@ -52,11 +52,13 @@ sample-pairings: servers
 
 # This server allocates with libc, so that valgrind sees each allocation for itself. A debug build is
 # too slow there for short leases, but only it can be made to panic.
+# `failover::costs` runs alone: its leases are those of the manual, and expire if another test takes the cores.
 valgrind: servers ## Run the tests of one server under valgrind
 	scripts/install-deps --valgrind
 	scripts/fetch-servers valkey-9.1.2
 	scripts/test server -k panic_is_logged $(call on,valkey-9.1.2) --mode valgrind
-	scripts/test server system $(call on,valkey-9.1.2) --mode valgrind --release --threads 2
+	scripts/test system -k failover::costs:: $(call on,valkey-9.1.2) --mode valgrind --release
+	scripts/test server system -k '^(?!failover::costs::)' $(call on,valkey-9.1.2) --mode valgrind --release --threads 2
 
 # REDIS_LOCK_OPERATIONS says for how long, for all servers and for some ("100000
 # valkey-9.1=1000000"), REDIS_LOCK_SEED repeats the choices of a run, and REDIS_LOCK_RESULTS names
