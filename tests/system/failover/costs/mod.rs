@@ -167,8 +167,11 @@ fn cost_of(
     persistence: Persistence,
 ) -> [&'static str; 4] {
     let mut deployment = Deployment::start(flavour, layout, persistence);
+    let is_brief = ttl == SHORT;
+    // `SHORT` leaves the job 6.5 seconds to renew, and Valgrind can stretch a brief event beyond that.
+    let ttl = if is_under_valgrind() { DEFAULT } else { ttl };
     let clients = Clients::start(&deployment, ttl);
-    if ttl == SHORT {
+    if is_brief {
         Clients::wait_until_renewals_are_near(deployment.primary(), ttl);
     }
     event(&mut deployment);
