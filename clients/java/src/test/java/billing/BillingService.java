@@ -36,12 +36,18 @@ import java.util.stream.Stream;
  * A service whose shutdown waits for a Quartz job. Its connection factory depends on the scheduler,
  * and on a registry that pushes. The job reports to the service's log.
  */
-@ImportAutoConfiguration({RedisLocksAutoConfiguration.class, WithLockAutoConfiguration.class})
+@ImportAutoConfiguration(RedisLocksAutoConfiguration.class)
 @Configuration(proxyBeanMethods = false)
 public class BillingService {
     private static final org.apache.commons.logging.Log LOG = LogFactory.getLog("billing");
 
     private static ConfigurableApplicationContext context;
+
+    /** Optional, since {@code RedisLocksAutoConfiguration} alone must keep the log too. */
+    @ConditionalOnProperty("billing.with-lock")
+    @ImportAutoConfiguration(WithLockAutoConfiguration.class)
+    @Configuration(proxyBeanMethods = false)
+    public static class WithLockSupport {}
 
     public static class Archive implements AutoCloseable {
         private volatile boolean isOpen = true;

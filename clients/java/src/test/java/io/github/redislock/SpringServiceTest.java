@@ -61,6 +61,7 @@ class SpringServiceTest {
                 new ChildJvm(
                         CLASS_PATH,
                         "-Dbilling.pushes=true",
+                        "-Dbilling.with-lock=true",
                         AOT,
                         SERVICE,
                         out,

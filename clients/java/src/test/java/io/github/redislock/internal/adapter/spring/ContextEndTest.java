@@ -222,6 +222,20 @@ class ContextEndTest {
     }
 
     @Test
+    void anInnerBeanMayHaveTheNameOfARemovedBean() {
+        end();
+        create("inner", new ResourcesFactory());
+        beans.removeBeanDefinition("inner");
+        List<Object> instances = new ArrayList<>();
+        createFactoryWithInnerBean(RESOURCES);
+        beans.addBeanPostProcessor(
+                (DestructionAwareBeanPostProcessor) (bean, name) -> instances.add(bean));
+        Object factory = beans.getBean("factory");
+        beans.destroySingletons();
+        assertEquals(List.of(factory, RESOURCES), instances);
+    }
+
+    @Test
     void syntheticInnerResourcesAreDestroyedLast() {
         createFactoryWithInnerBean(RESOURCES, true);
         assertOrder("locks", "executor", "factory", "inner");
