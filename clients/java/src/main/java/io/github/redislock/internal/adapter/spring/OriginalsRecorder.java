@@ -2,6 +2,7 @@ package io.github.redislock.internal.adapter.spring;
 
 import org.springframework.beans.PropertyValues;
 import org.springframework.beans.factory.FactoryBean;
+import org.springframework.beans.factory.config.DestructionAwareBeanPostProcessor;
 import org.springframework.beans.factory.config.InstantiationAwareBeanPostProcessor;
 import org.springframework.beans.factory.support.DefaultListableBeanFactory;
 import org.springframework.beans.factory.support.MergedBeanDefinitionPostProcessor;
@@ -9,6 +10,7 @@ import org.springframework.beans.factory.support.RootBeanDefinition;
 import org.springframework.data.redis.connection.RedisConnectionFactory;
 
 import java.lang.ref.WeakReference;
+import java.util.HashMap;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
@@ -21,7 +23,9 @@ import java.util.concurrent.ConcurrentHashMap;
  * absent class.
  */
 final class OriginalsRecorder
-        implements MergedBeanDefinitionPostProcessor, InstantiationAwareBeanPostProcessor {
+        implements MergedBeanDefinitionPostProcessor,
+                InstantiationAwareBeanPostProcessor,
+                DestructionAwareBeanPostProcessor {
     /**
      * Spring destroys the instance that it created, even if a post-processor has replaced it.
      * Spring's callback keeps that instance alive for as long as it needs destroying.
@@ -49,21 +53,23 @@ final class OriginalsRecorder
     }
 
     /**
-     * Includes each {@code FactoryBean} of resources whose product was never passed here, because
-     * the bean is synthetic or an earlier post-processor returned null.
+     * A {@code FactoryBean}'s product is never passed here if the bean is synthetic, or an earlier
+     * post-processor returns null. Then its declared type decides. If that leaves the product open,
+     * the bean counts as resources if it is among the locks' {@code dependencies}.
      */
-    Set<String> findInnerResources() {
+    Map<String, RootBeanDefinition> findInnerResources(Set<String> dependencies) {
+        Map<String, RootBeanDefinition> found = new HashMap<>(innerResources);
         candidates.forEach(
                 (name, definition) -> {
-                    if (original(name).filter(this::declaresResources).isPresent()) {
-                        innerResources.put(name, definition);
+                    if (original(name).orElse(null) instanceof FactoryBean<?> factory) {
+                        Class<?> type = declaredType(factory);
+                        boolean isOpen = resourcesType != null && type == Object.class;
+                        if (isResources(type) || isOpen && dependencies.contains(name)) {
+                            found.put(name, definition);
+                        }
                     }
                 });
-        return innerResources.keySet();
-    }
-
-    Optional<RootBeanDefinition> innerDefinition(String name) {
-        return Optional.ofNullable(innerResources.get(name));
+        return found;
     }
 
     @Override
@@ -73,6 +79,25 @@ final class OriginalsRecorder
             candidates.put(name, definition);
             // A destroyed bean may have had this name.
             originals.remove(name);
+        }
+    }
+
+    @Override
+    public void resetBeanDefinition(String name) {
+        originals.remove(name);
+        forgetDestroyed(candidates);
+        forgetDestroyed(innerResources);
+    }
+
+    /** The outer bean is a dependent of an inner bean until Spring destroys both. */
+    private void forgetDestroyed(Map<String, RootBeanDefinition> innerBeans) {
+        for (String name : innerBeans.keySet()) {
+            if (beans.getDependentBeans(name).length == 0) {
+                innerBeans.remove(name);
+                if (!beans.containsLocalBean(name)) {
+                    originals.remove(name);
+                }
+            }
         }
     }
 
@@ -105,23 +130,45 @@ final class OriginalsRecorder
         return judge(bean, name);
     }
 
+    /** From Spring 6.2 on, only this callback is passed a synthetic bean that is a record. */
+    @Override
+    public boolean requiresDestruction(Object bean) {
+        if (bean instanceof Record) {
+            candidates.forEach(
+                    (name, definition) -> {
+                        if (bean.getClass().equals(definition.getTargetType())) {
+                            postProcessBeforeInitialization(bean, name);
+                        }
+                    });
+        }
+        return false;
+    }
+
+    @Override
+    public void postProcessBeforeDestruction(Object bean, String name) {
+        // No bean requires this callback.
+    }
+
     private Object judge(Object bean, String name) {
         if (name != null && !(bean instanceof FactoryBean)) {
             RootBeanDefinition inner = candidates.remove(name);
             if (inner != null && isResources(bean.getClass())) {
                 innerResources.put(name, inner);
+            } else if (inner != null && !beans.containsLocalBean(name)) {
+                originals.remove(name);
             }
         }
         return bean;
     }
 
     @SuppressWarnings("PMD.AvoidCatchingThrowable") // Another bean must not cost a job its lock.
-    private boolean declaresResources(Object bean) {
+    private static Class<?> declaredType(FactoryBean<?> factory) {
         try {
-            return bean instanceof FactoryBean<?> factory && isResources(factory.getObjectType());
+            Class<?> type = factory.getObjectType();
+            return type == null ? Object.class : type;
         } catch (Throwable unknownType) {
             // Spring also treats any failure of getObjectType() as an unknown type.
-            return false;
+            return Object.class;
         }
     }
 
@@ -130,6 +177,6 @@ final class OriginalsRecorder
     }
 
     private boolean isResources(Class<?> type) {
-        return type != null && resourcesType != null && resourcesType.isAssignableFrom(type);
+        return resourcesType != null && resourcesType.isAssignableFrom(type);
     }
 }

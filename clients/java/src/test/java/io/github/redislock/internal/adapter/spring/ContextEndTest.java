@@ -9,6 +9,7 @@ import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.Test;
 import org.springframework.aop.MethodBeforeAdvice;
 import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.beans.factory.DisposableBean;
 import org.springframework.beans.factory.FactoryBean;
 import org.springframework.beans.factory.config.AbstractFactoryBean;
 import org.springframework.beans.factory.config.BeanDefinitionHolder;
@@ -247,6 +248,61 @@ class ContextEndTest {
         assertOrder("locks", "executor", "factory", "inner");
     }
 
+    record RecordFactory(Object getObject, Class<?> getObjectType) implements FactoryBean<Object> {}
+
+    @Test
+    void aSyntheticRecordIsDestroyedLastOnlyIfItGivesResources() {
+        end();
+        createWithInnerBean("other", "text", new RecordFactory("", String.class), true);
+        createFactoryWithInnerBean(new RecordFactory(RESOURCES, ClientResources.class), true);
+        assertOrder("locks", "executor", "text", "factory", "inner");
+    }
+
+    @Test
+    void aSyntheticFactoryBeanWithoutATypeIsDestroyedLastOnlyIfTheLocksDependOnIt() {
+        end();
+        createWithInnerBean("other", "text", new RecordFactory("", null), true);
+        createFactoryWithInnerBean(new RecordFactory(RESOURCES, null), true);
+        assertOrder("locks", "executor", "text", "factory", "inner");
+    }
+
+    @Test
+    void aFactoryBeanOfTypeObjectIsDestroyedLastIfAnEarlierPostProcessorEndsTheChain() {
+        endPostProcessorChain();
+        assertInnerBeanIsDestroyedLast(new RecordFactory(RESOURCES, Object.class));
+    }
+
+    @Test
+    void aSyntheticFactoryBeanOfAnotherTypeKeepsItsPlace() {
+        createFactoryWithInnerBean(new RecordFactory("", String.class), true);
+        assertOrder("locks", "inner", "executor", "factory");
+    }
+
+    @Test
+    void innerResourcesAreDestroyedAlthoughADefinitionIsRemovedAfterTheirTurn() {
+        end();
+        create(false, "removed", new Object());
+        create("remover", (DisposableBean) () -> beans.removeBeanDefinition("removed"));
+        createFactoryWithInnerBean(RESOURCES);
+        assertOrder("locks", "executor", "remover", "factory", "inner");
+    }
+
+    @Test
+    @SuppressWarnings("PMD.DoNotCallGarbageCollectionExplicitly") // Only that shows a leak.
+    void aRemovedInnerBeanIsCollected() {
+        end();
+        for (boolean isSynthetic : List.of(false, true)) {
+            createWithInnerBean("outer", "inner", new ResourcesFactory(), isSynthetic);
+            WeakReference<Object> inner = new WeakReference<>(disposable.iterator().next());
+            disposable.clear();
+            beans.removeBeanDefinition("outer");
+            // Spring itself keeps the merged definition until the name is used again.
+            create(false, "outer", new Object());
+            System.gc();
+            assertNull(inner.get(), "synthetic: " + isSynthetic);
+        }
+    }
+
     @Test
     void aSyntheticFactoryBeanThatFailsToNameItsTypeKeepsItsPlace() {
         end();
@@ -404,6 +460,9 @@ class ContextEndTest {
 
     private void createLocks(boolean postpones) {
         if (postpones) {
+            // Spring registers these before it calls the @Bean method.
+            beans.registerDependentBean("factory", "locks");
+            beans.registerDependentBean("end", "locks");
             end().keep(beans.getBean("factory", RedisConnectionFactory.class));
         }
         create("locks", new Object(), "factory", "end");
