@@ -1,6 +1,7 @@
 package io.github.redislock.internal.adapter.spring;
 
 import org.springframework.beans.PropertyValues;
+import org.springframework.beans.factory.DisposableBean;
 import org.springframework.beans.factory.FactoryBean;
 import org.springframework.beans.factory.config.DestructionAwareBeanPostProcessor;
 import org.springframework.beans.factory.config.InstantiationAwareBeanPostProcessor;
@@ -8,6 +9,7 @@ import org.springframework.beans.factory.support.DefaultListableBeanFactory;
 import org.springframework.beans.factory.support.MergedBeanDefinitionPostProcessor;
 import org.springframework.beans.factory.support.RootBeanDefinition;
 import org.springframework.data.redis.connection.RedisConnectionFactory;
+import org.springframework.util.StringUtils;
 
 import java.lang.ref.WeakReference;
 import java.util.HashMap;
@@ -32,10 +34,10 @@ final class OriginalsRecorder
      */
     private final Map<String, WeakReference<Object>> originals = new ConcurrentHashMap<>();
 
-    /** The {@code ClientResources} that are inner beans, which Spring does not list. */
-    private final Map<String, RootBeanDefinition> innerResources = new ConcurrentHashMap<>();
+    /** The resources and connection factories that are inner beans, which Spring does not list. */
+    private final Map<String, RootBeanDefinition> innerBeans = new ConcurrentHashMap<>();
 
-    /** The inner beans that may turn out to be resources. */
+    /** The inner beans that may turn out to be one of those. */
     private final Map<String, RootBeanDefinition> candidates = new ConcurrentHashMap<>();
 
     private final DefaultListableBeanFactory beans;
@@ -57,8 +59,8 @@ final class OriginalsRecorder
      * post-processor returns null. Then its declared type decides. If that leaves the product open,
      * the bean counts as resources if it is among the locks' {@code dependencies}.
      */
-    Map<String, RootBeanDefinition> findInnerResources(Set<String> dependencies) {
-        Map<String, RootBeanDefinition> found = new HashMap<>(innerResources);
+    Map<String, RootBeanDefinition> findInnerBeans(Set<String> dependencies) {
+        Map<String, RootBeanDefinition> found = new HashMap<>(innerBeans);
         candidates.forEach(
                 (name, definition) -> {
                     if (original(name).orElse(null) instanceof FactoryBean<?> factory) {
@@ -75,7 +77,7 @@ final class OriginalsRecorder
     @Override
     public void postProcessMergedBeanDefinition(
             RootBeanDefinition definition, Class<?> type, String name) {
-        if (mayGiveResources(type) && definition.isSingleton() && !beans.containsLocalBean(name)) {
+        if (isRecorded(type) && definition.isSingleton() && !beans.containsLocalBean(name)) {
             candidates.put(name, definition);
             // A destroyed bean may have had this name.
             originals.remove(name);
@@ -86,14 +88,14 @@ final class OriginalsRecorder
     public void resetBeanDefinition(String name) {
         originals.remove(name);
         forgetDestroyed(candidates);
-        forgetDestroyed(innerResources);
+        forgetDestroyed(innerBeans);
     }
 
     /** The outer bean is a dependent of an inner bean until Spring destroys both. */
-    private void forgetDestroyed(Map<String, RootBeanDefinition> innerBeans) {
-        for (String name : innerBeans.keySet()) {
+    private void forgetDestroyed(Map<String, RootBeanDefinition> definitions) {
+        for (String name : definitions.keySet()) {
             if (beans.getDependentBeans(name).length == 0) {
-                innerBeans.remove(name);
+                definitions.remove(name);
                 if (!beans.containsLocalBean(name)) {
                     originals.remove(name);
                 }
@@ -112,8 +114,7 @@ final class OriginalsRecorder
 
     @Override
     public Object postProcessBeforeInitialization(Object bean, String name) {
-        if ((mayGiveResources(bean.getClass()) || bean instanceof RedisConnectionFactory)
-                && name != null) {
+        if (isRecorded(bean.getClass()) && name != null) {
             if (beans.isSingletonCurrentlyInCreation(name)) {
                 originals.put(name, new WeakReference<>(bean));
             } else if (candidates.containsKey(name)) {
@@ -141,19 +142,33 @@ final class OriginalsRecorder
                         }
                     });
         }
-        return false;
+        // A bean without a destroy method must not gain a turn, which would move its dependents.
+        return bean instanceof DisposableBean
+                ? isRecorded(bean.getClass())
+                : isResources(bean.getClass()) && hasDestroyMethod(bean);
     }
 
+    private boolean hasDestroyMethod(Object bean) {
+        return originals.entrySet().stream()
+                .filter(entry -> entry.getValue().refersTo(bean))
+                .map(Map.Entry::getKey)
+                .filter(beans::containsBeanDefinition)
+                .map(name -> beans.getMergedBeanDefinition(name).getDestroyMethodName())
+                .anyMatch(StringUtils::hasLength);
+    }
+
+    /** The application may register another instance under this name. */
     @Override
     public void postProcessBeforeDestruction(Object bean, String name) {
-        // No bean requires this callback.
+        originals.computeIfPresent(name, (same, known) -> known.refersTo(bean) ? null : known);
     }
 
     private Object judge(Object bean, String name) {
         if (name != null && !(bean instanceof FactoryBean)) {
             RootBeanDefinition inner = candidates.remove(name);
-            if (inner != null && isResources(bean.getClass())) {
-                innerResources.put(name, inner);
+            boolean isFactory = original(name).orElse(null) instanceof RedisConnectionFactory;
+            if (inner != null && (isFactory || isResources(bean.getClass()))) {
+                innerBeans.put(name, inner);
             } else if (inner != null && !beans.containsLocalBean(name)) {
                 originals.remove(name);
             }
@@ -172,8 +187,10 @@ final class OriginalsRecorder
         }
     }
 
-    private boolean mayGiveResources(Class<?> type) {
-        return isResources(type) || FactoryBean.class.isAssignableFrom(type);
+    private boolean isRecorded(Class<?> type) {
+        return isResources(type)
+                || FactoryBean.class.isAssignableFrom(type)
+                || RedisConnectionFactory.class.isAssignableFrom(type);
     }
 
     private boolean isResources(Class<?> type) {

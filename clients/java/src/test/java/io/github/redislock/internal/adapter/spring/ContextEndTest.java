@@ -154,6 +154,44 @@ class ContextEndTest {
         assertEquals(List.of(locks, factory, RESOURCES), instances);
     }
 
+    @Test
+    void aFactoryThatIsAnInnerBeanIsDestroyedLast() {
+        end();
+        create("executor", new Object());
+        LettuceConnectionFactory factory = newFactory();
+        createWithInnerBean("other", "unused", newFactory(), false);
+        createWithInnerBean("outer", "inner", factory, false);
+        beans.registerSingleton("factory", new ProxyFactory(factory).getProxy());
+        createLocks(true);
+        assertOrder("locks", "unused", "executor", "inner");
+    }
+
+    @Test
+    void instancesThatTheApplicationHasSwappedInAreDestroyed() {
+        end();
+        List<Object> instances = new ArrayList<>();
+        RootBeanDefinition definition =
+                new RootBeanDefinition(ClientResources.class, ClientResources::create);
+        definition.setDestroyMethodName("shutdown");
+        beans.registerBeanDefinition("resources", definition);
+        beans.addBeanPostProcessor(
+                (DestructionAwareBeanPostProcessor) (bean, name) -> instances.add(bean));
+        create("factory", newFactory(), "resources");
+        beans.destroySingleton("resources");
+
+        ClientResources resources = ClientResources.create();
+        beans.registerSingleton("resources", resources);
+        beans.registerDisposableBean("resources", resources::shutdown);
+        LettuceConnectionFactory factory = newFactory();
+        beans.registerSingleton("factory", factory);
+        beans.registerDisposableBean("factory", factory);
+        createLocks(true);
+        Object locks = beans.getBean("locks");
+        beans.destroySingletons();
+        // The first two entries keep the former instances reachable.
+        assertEquals(List.of(locks, factory, resources), instances.subList(2, instances.size()));
+    }
+
     /** Its type argument does not name the product. */
     static class ResourcesFactory extends AbstractFactoryBean<Object> {
         @Override
