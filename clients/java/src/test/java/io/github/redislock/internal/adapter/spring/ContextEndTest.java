@@ -9,6 +9,7 @@ import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.Test;
 import org.springframework.aop.MethodBeforeAdvice;
 import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.aop.target.HotSwappableTargetSource;
 import org.springframework.beans.factory.DisposableBean;
 import org.springframework.beans.factory.FactoryBean;
 import org.springframework.beans.factory.config.AbstractFactoryBean;
@@ -121,6 +122,18 @@ class ContextEndTest {
         proxy.addAdvice(
                 (MethodBeforeAdvice) (method, arguments, target) -> destroyed.add("advice"));
         assertOrder("locks", "executor", "factory");
+    }
+
+    @Test
+    void theTargetOfAHotSwappableProxyIsDestroyedLast() {
+        end();
+        create("executor", new Object());
+        create("other", newFactory());
+        create("target", newFactory());
+        HotSwappableTargetSource source = new HotSwappableTargetSource(beans.getBean("target"));
+        create("factory", ProxyFactory.getProxy(source), "target");
+        createLocks(true);
+        assertOrder("locks", "other", "executor", "factory", "target");
     }
 
     @Test
