@@ -137,6 +137,19 @@ class ContextEndTest {
     }
 
     @Test
+    void theTargetOfAnOpaqueProxyIsDestroyedLast() {
+        end();
+        create("executor", new Object());
+        create("target", newFactory());
+        ProxyFactory proxy = new ProxyFactory(beans.getBean("target"));
+        proxy.setProxyTargetClass(true);
+        proxy.setOpaque(true);
+        create("factory", proxy.getProxy(), "target");
+        createLocks(true);
+        assertOrder("locks", "executor", "factory", "target");
+    }
+
+    @Test
     void theOriginalsAreDestroyedIfAPostProcessorHasReplacedThem() {
         end();
         List<Object> instances = new ArrayList<>();
