@@ -232,6 +232,8 @@ on_every_server! {
 
     fn replication_stream_helper_returns_each_replicated_write(flavour) needs(databases) {
         let server = bare(flavour);
+        // `read` and `until_marker` also return heartbeats.
+        assert_eq!(server.call("CONFIG SET repl-ping-replica-period 3600"), "OK");
         server.call("SET before v");
         let mut stream = server.replication_stream();
         server.call("SET k v PX 100000");

@@ -241,7 +241,10 @@ fn start(flavour: Flavour) -> (Quorum, [Server; 2]) {
 /// The next replicated command other than `PING`, `SELECT` or `MULTI`.
 fn next_write(stream: &mut ReplicationStream) -> Words {
     wait_for("a write", || {
-        Some(stream.read()).filter(|write| !matches!(write.text(0), "PING" | "SELECT" | "MULTI"))
+        let command = stream.read();
+        // The server sends its heartbeat as `ping`.
+        let name = command.text(0).to_ascii_uppercase();
+        (!matches!(name.as_str(), "PING" | "SELECT" | "MULTI")).then_some(command)
     })
 }
 
@@ -364,9 +367,15 @@ on_every_server! {
         let (quorum, replicas) = start(flavour);
         let primary = &quorum[0];
         let mut stream = primary.replication_stream();
+        // A heartbeat can precede any write, so make sure that one does.
+        let offset = || primary.info_number("replication", "master_repl_offset");
+        let synced = offset();
+        assert_eq!(primary.call("CONFIG SET repl-ping-replica-period 1"), "OK");
+        wait_until("a heartbeat", || offset() > synced);
         let mut holder = primary.raw();
         assert!(holder.call("LOCK.ACQUIRE k o 1500 WATCHDOG").as_int() > 0);
-        assert!(next_write(&mut stream).matches("SET k * PXAT *"));
+        let grant = next_write(&mut stream);
+        assert!(grant.matches("SET k * PXAT *"), "{grant}");
         for _ in 0..2 {
             let renewal = next_write(&mut stream);
             assert!(renewal.matches("PEXPIREAT k *"), "{renewal}");
