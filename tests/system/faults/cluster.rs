@@ -4,7 +4,7 @@ use super::driver::Manners;
 use super::run::run;
 use super::stage::{LOCKS, Stage};
 use testkit::waiters::nobody_waits;
-use testkit::{Cluster, Flavour, MASTERS, Server, on_every_server};
+use testkit::{Cluster, Flavour, MASTERS, Server, is_under_valgrind, on_every_server};
 
 /// The redirects and errors that clients must expect from a cluster.
 const CLUSTER: Manners = Manners {
@@ -26,6 +26,12 @@ fn done(server: &Server, command: &str) {
 impl Locks {
     fn start(flavour: Flavour) -> Self {
         let cluster = Cluster::start(flavour);
+        // Under Valgrind, the workload stalls a primary for seconds, and the other nodes would mark it as failed.
+        if is_under_valgrind() {
+            for node in &cluster.nodes {
+                done(node, "CONFIG SET cluster-node-timeout 60000");
+            }
+        }
         let at = (0..LOCKS).map(|key| cluster.slot_of(&format!("k{key}")));
         Self {
             at: at.collect(),
