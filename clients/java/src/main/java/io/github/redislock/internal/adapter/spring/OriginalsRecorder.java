@@ -78,10 +78,14 @@ final class OriginalsRecorder
     public void postProcessMergedBeanDefinition(
             RootBeanDefinition definition, Class<?> type, String name) {
         if (isRecorded(type) && definition.isSingleton() && !beans.containsLocalBean(name)) {
-            candidates.put(name, definition);
-            // A destroyed bean may have had this name.
-            originals.remove(name);
+            addCandidate(name, definition);
         }
+    }
+
+    private synchronized void addCandidate(String name, RootBeanDefinition definition) {
+        candidates.put(name, definition);
+        // A destroyed bean may have had this name.
+        originals.remove(name);
     }
 
     @Override
@@ -91,8 +95,11 @@ final class OriginalsRecorder
         forgetDestroyed(innerBeans);
     }
 
-    /** The outer bean is a dependent of an inner bean until Spring destroys both. */
-    private void forgetDestroyed(Map<String, RootBeanDefinition> definitions) {
+    /**
+     * The outer bean is a dependent of an inner bean until Spring destroys both. The monitor keeps
+     * another thread from reusing a name between the check and the removal.
+     */
+    private synchronized void forgetDestroyed(Map<String, RootBeanDefinition> definitions) {
         for (String name : definitions.keySet()) {
             if (beans.getDependentBeans(name).length == 0) {
                 definitions.remove(name);

@@ -291,6 +291,18 @@ class ContextEndTest {
         end();
         create("inner", new ResourcesFactory());
         beans.removeBeanDefinition("inner");
+        assertNewInnerBeanIsDestroyed();
+    }
+
+    @Test
+    void anInnerBeanMayHaveTheNameOfADestroyedInnerBean() {
+        end();
+        createWithInnerBean("former", "inner", new RecordFactory(RESOURCES, null), false);
+        beans.destroySingleton("former");
+        assertNewInnerBeanIsDestroyed();
+    }
+
+    private void assertNewInnerBeanIsDestroyed() {
         List<Object> instances = new ArrayList<>();
         createFactoryWithInnerBean(RESOURCES);
         beans.addBeanPostProcessor(
@@ -298,6 +310,44 @@ class ContextEndTest {
         Object factory = beans.getBean("factory");
         beans.destroySingletons();
         assertEquals(List.of(factory, RESOURCES), instances);
+    }
+
+    @Test
+    void innerResourcesAreDestroyedLastIfTheyAreRecreatedWhileADefinitionIsRemoved()
+            throws InterruptedException {
+        Thread creator =
+                new Thread(() -> createWithInnerBean("configuration", "inner", RESOURCES, false));
+        beans =
+                observe(
+                        new DefaultListableBeanFactory() {
+                            /** Lets the creator run after the recorder has seen no outer bean. */
+                            @Override
+                            public String[] getDependentBeans(String name) {
+                                String[] dependents = super.getDependentBeans(name);
+                                if (creator.getState() == Thread.State.NEW) {
+                                    runUntilBlocked(creator);
+                                }
+                                return dependents;
+                            }
+                        });
+        end();
+        create("executor", new Object());
+        createWithInnerBean("former", "inner", RESOURCES, false);
+        beans.destroySingleton("former");
+        destroyed.clear();
+
+        beans.removeBeanDefinition("former");
+        creator.join();
+        create("factory", newFactory(), "configuration");
+        createLocks(true);
+        assertOrder("locks", "executor", "factory", "inner");
+    }
+
+    private static void runUntilBlocked(Thread thread) {
+        thread.start();
+        while (thread.getState() == Thread.State.RUNNABLE) {
+            Thread.yield();
+        }
     }
 
     @Test
@@ -555,7 +605,11 @@ class ContextEndTest {
     }
 
     private DefaultListableBeanFactory newBeanFactory() {
-        DefaultListableBeanFactory fresh = new DefaultListableBeanFactory();
+        return observe(new DefaultListableBeanFactory());
+    }
+
+    /** Registers the bean under test, and records the order of destruction. */
+    private DefaultListableBeanFactory observe(DefaultListableBeanFactory fresh) {
         fresh.registerBeanDefinition("end", new RootBeanDefinition(ContextEnd.class));
         fresh.addBeanPostProcessor(
                 new DestructionAwareBeanPostProcessor() {
