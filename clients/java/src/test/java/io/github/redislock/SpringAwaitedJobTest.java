@@ -112,6 +112,13 @@ class SpringAwaitedJobTest {
         }
     }
 
+    static class SubclassWithDeclaredResources extends LettuceSubclass {
+        @Bean(destroyMethod = "shutdown")
+        ClientResources resources() {
+            return ClientResources.create();
+        }
+    }
+
     static class JedisSubclass {
         @Bean
         JedisConnectionFactory factory(@Value("${spring.redis.port}") int port) {
@@ -166,12 +173,24 @@ class SpringAwaitedJobTest {
             classes = {
                 FactoryBesideListener.class,
                 FactoryBesideExecutor.class,
+                SubclassWithDeclaredResources.class,
                 OwnConnector.class,
                 OwnConnectorOverSubclass.class
             })
     void aJobKeepsItsLock(Class<?> configuration) throws Exception {
         application.start(configuration);
         assertKeepsLock();
+    }
+
+    @Test
+    void aJobKeepsItsLockIfACallbackShutsDownTheResources() throws Exception {
+        ClientResources resources = ClientResources.create();
+        context.getBeanFactory().registerSingleton("resources", resources);
+        application.start();
+        context.getDefaultListableBeanFactory()
+                .registerDisposableBean("resources", () -> resources.shutdown().get());
+        assertKeepsLock();
+        assertTrue(resources.eventExecutorGroup().isShuttingDown());
     }
 
     static class Orders extends Database {

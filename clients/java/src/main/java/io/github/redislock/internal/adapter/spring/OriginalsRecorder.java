@@ -9,7 +9,6 @@ import org.springframework.beans.factory.support.DefaultListableBeanFactory;
 import org.springframework.beans.factory.support.MergedBeanDefinitionPostProcessor;
 import org.springframework.beans.factory.support.RootBeanDefinition;
 import org.springframework.data.redis.connection.RedisConnectionFactory;
-import org.springframework.util.StringUtils;
 
 import java.lang.ref.WeakReference;
 import java.util.HashMap;
@@ -19,7 +18,7 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 
 /**
- * Records the instances that {@link ContextEnd} may have to destroy, and cannot look up in Spring.
+ * Records the inner beans that {@link ContextEnd} may have to postpone, which Spring does not list.
  *
  * <p>Judges a {@code FactoryBean} by its product. Its type argument may be missing, or name an
  * absent class.
@@ -34,8 +33,8 @@ final class OriginalsRecorder
      */
     private final Map<String, WeakReference<Object>> originals = new ConcurrentHashMap<>();
 
-    /** The resources and connection factories that are inner beans, which Spring does not list. */
-    private final Map<String, RootBeanDefinition> innerBeans = new ConcurrentHashMap<>();
+    /** The resources and connection factories that are inner beans. */
+    private final Set<String> innerBeans = ConcurrentHashMap.newKeySet();
 
     /** The inner beans that may turn out to be one of those. */
     private final Map<String, RootBeanDefinition> candidates = new ConcurrentHashMap<>();
@@ -50,7 +49,7 @@ final class OriginalsRecorder
         this.resourcesType = resourcesType;
     }
 
-    Optional<Object> original(String name) {
+    private Optional<Object> original(String name) {
         return Optional.ofNullable(originals.get(name)).map(WeakReference::get);
     }
 
@@ -59,18 +58,18 @@ final class OriginalsRecorder
      * post-processor returns null. Then its declared type decides. If that leaves the product open,
      * the bean counts as resources if it is among the locks' {@code dependencies}.
      */
-    Map<String, RootBeanDefinition> findInnerBeans(Set<String> dependencies) {
-        Map<String, RootBeanDefinition> found = new HashMap<>(innerBeans);
-        candidates.forEach(
-                (name, definition) -> {
-                    if (original(name).orElse(null) instanceof FactoryBean<?> factory) {
-                        Class<?> type = declaredType(factory);
-                        boolean isOpen = resourcesType != null && type == Object.class;
-                        if (isResources(type) || isOpen && dependencies.contains(name)) {
-                            found.put(name, definition);
-                        }
-                    }
-                });
+    Map<String, Object> findInnerBeans(Set<String> dependencies) {
+        Map<String, Object> found = new HashMap<>();
+        innerBeans.forEach(name -> original(name).ifPresent(bean -> found.put(name, bean)));
+        for (String name : candidates.keySet()) {
+            if (original(name).orElse(null) instanceof FactoryBean<?> factory) {
+                Class<?> type = declaredType(factory);
+                boolean isOpen = resourcesType != null && type == Object.class;
+                if (isResources(type) || isOpen && dependencies.contains(name)) {
+                    found.put(name, factory);
+                }
+            }
+        }
         return found;
     }
 
@@ -90,8 +89,7 @@ final class OriginalsRecorder
 
     @Override
     public void resetBeanDefinition(String name) {
-        originals.remove(name);
-        forgetDestroyed(candidates);
+        forgetDestroyed(candidates.keySet());
         forgetDestroyed(innerBeans);
     }
 
@@ -99,13 +97,11 @@ final class OriginalsRecorder
      * The outer bean is a dependent of an inner bean until Spring destroys both. The monitor keeps
      * another thread from reusing a name between the check and the removal.
      */
-    private synchronized void forgetDestroyed(Map<String, RootBeanDefinition> definitions) {
-        for (String name : definitions.keySet()) {
+    private synchronized void forgetDestroyed(Set<String> names) {
+        for (String name : names) {
             if (beans.getDependentBeans(name).length == 0) {
-                definitions.remove(name);
-                if (!beans.containsLocalBean(name)) {
-                    originals.remove(name);
-                }
+                names.remove(name);
+                originals.remove(name);
             }
         }
     }
@@ -121,13 +117,9 @@ final class OriginalsRecorder
 
     @Override
     public Object postProcessBeforeInitialization(Object bean, String name) {
-        if (isRecorded(bean.getClass()) && name != null) {
-            if (beans.isSingletonCurrentlyInCreation(name)) {
-                originals.put(name, new WeakReference<>(bean));
-            } else if (candidates.containsKey(name)) {
-                // The bean may have been replaced since postProcessProperties().
-                originals.putIfAbsent(name, new WeakReference<>(bean));
-            }
+        if (name != null && candidates.containsKey(name) && isRecorded(bean.getClass())) {
+            // The bean may have been replaced since postProcessProperties().
+            originals.putIfAbsent(name, new WeakReference<>(bean));
         }
         return judge(bean, name);
     }
@@ -150,33 +142,21 @@ final class OriginalsRecorder
                     });
         }
         // A bean without a destroy method must not gain a turn, which would move its dependents.
-        return bean instanceof DisposableBean
-                ? isRecorded(bean.getClass())
-                : isResources(bean.getClass()) && hasDestroyMethod(bean);
+        return bean instanceof DisposableBean && isRecorded(bean.getClass());
     }
 
-    private boolean hasDestroyMethod(Object bean) {
-        return originals.entrySet().stream()
-                .filter(entry -> entry.getValue().refersTo(bean))
-                .map(Map.Entry::getKey)
-                .filter(beans::containsBeanDefinition)
-                .map(name -> beans.getMergedBeanDefinition(name).getDestroyMethodName())
-                .anyMatch(StringUtils::hasLength);
-    }
-
-    /** The application may register another instance under this name. */
+    /** Another inner bean may get this name. */
     @Override
     public void postProcessBeforeDestruction(Object bean, String name) {
         originals.computeIfPresent(name, (same, known) -> known.refersTo(bean) ? null : known);
     }
 
     private Object judge(Object bean, String name) {
-        if (name != null && !(bean instanceof FactoryBean)) {
-            RootBeanDefinition inner = candidates.remove(name);
+        if (name != null && !(bean instanceof FactoryBean) && candidates.remove(name) != null) {
             boolean isFactory = original(name).orElse(null) instanceof RedisConnectionFactory;
-            if (inner != null && (isFactory || isResources(bean.getClass()))) {
-                innerBeans.put(name, inner);
-            } else if (inner != null && !beans.containsLocalBean(name)) {
+            if (isFactory || isResources(bean.getClass())) {
+                innerBeans.add(name);
+            } else {
                 originals.remove(name);
             }
         }

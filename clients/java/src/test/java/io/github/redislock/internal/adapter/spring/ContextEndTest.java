@@ -113,15 +113,39 @@ class ContextEndTest {
     }
 
     @Test
-    void aProxiedFactoryIsDestroyedLastAndWithoutItsAdvice() {
+    void anAutoProxiedFactoryIsDestroyedLastAndWithoutItsAdvice() {
+        end();
+        create("executor", new Object());
+        LettuceConnectionFactory factory = newFactory();
+        ProxyFactory proxy = new ProxyFactory(factory);
+        beans.addBeanPostProcessor(
+                new BeanPostProcessor() {
+                    @Override
+                    public Object postProcessAfterInitialization(Object bean, String name) {
+                        return factory.equals(bean) ? proxy.getProxy() : bean;
+                    }
+                });
+        create("factory", factory);
+        createLocks(true);
+        recordCalls(proxy);
+        assertOrder("locks", "executor", "factory");
+    }
+
+    /** Spring destroys such a bean through its proxy too. */
+    @Test
+    void aFactoryThatIsDeclaredAsAProxyIsDestroyedLastAndWithItsAdvice() {
         end();
         create("executor", new Object());
         ProxyFactory proxy = new ProxyFactory(newFactory());
         create("factory", proxy.getProxy());
         createLocks(true);
+        recordCalls(proxy);
+        assertOrder("locks", "executor", "factory", "advice");
+    }
+
+    private void recordCalls(ProxyFactory proxy) {
         proxy.addAdvice(
                 (MethodBeforeAdvice) (method, arguments, target) -> destroyed.add("advice"));
-        assertOrder("locks", "executor", "factory");
     }
 
     @Test
@@ -193,6 +217,61 @@ class ContextEndTest {
     }
 
     @Test
+    void anInnerSubclassOfTheFactoryIsDestroyedLast() {
+        createInnerSubclass("resources");
+        assertOrder("locks", "database", "executor", "inner", "resources");
+    }
+
+    @Test
+    void anInnerSubclassKeepsItsPlaceIfItUsesABeanThatCloses() {
+        createInnerSubclass("listener");
+        assertOrder("locks", "inner", "database", "executor", "resources");
+    }
+
+    private void createInnerSubclass(String dependency) {
+        end();
+        create("executor", new Object());
+        create("resources", RESOURCES);
+        create("database", new Object());
+        create(false, "listener", new Object(), "database");
+        LettuceConnectionFactory factory = new LettuceConnectionFactory() {};
+        createWithInnerBean("outer", "inner", factory, false);
+        beans.registerDependentBean(dependency, "inner");
+        beans.registerSingleton("factory", new ProxyFactory(factory).getProxy());
+        createLocks(true);
+    }
+
+    @Test
+    void theApplicationsCallbacksRunLast() {
+        end();
+        create("executor", new Object());
+        create("resources", RESOURCES);
+        create("factory", newFactory(), "resources");
+        registerCallback("resources");
+        registerCallback("factory");
+        createLocks(true);
+        assertOrder("locks", "executor", "factory callback", "resources callback");
+    }
+
+    @Test
+    void beansWithoutADefinitionAreDestroyedLastIfTheLocksDependOnThem() {
+        end();
+        create("executor", new Object());
+        beans.registerSingleton("unused", RESOURCES);
+        beans.registerSingleton("resources", RESOURCES);
+        beans.registerSingleton("factory", newFactory());
+        beans.registerDependentBean("resources", "factory");
+        List.of("unused", "resources", "factory").forEach(this::registerCallback);
+        createLocks(true);
+        assertOrder(
+                "locks", "unused callback", "executor", "factory callback", "resources callback");
+    }
+
+    private void registerCallback(String name) {
+        beans.registerDisposableBean(name, () -> destroyed.add(name + " callback"));
+    }
+
+    @Test
     void instancesThatTheApplicationHasSwappedInAreDestroyed() {
         end();
         List<Object> instances = new ArrayList<>();
@@ -205,17 +284,16 @@ class ContextEndTest {
         create("factory", newFactory(), "resources");
         beans.destroySingleton("resources");
 
-        ClientResources resources = ClientResources.create();
-        beans.registerSingleton("resources", resources);
-        beans.registerDisposableBean("resources", resources::shutdown);
+        beans.registerSingleton("resources", RESOURCES);
+        beans.registerDisposableBean("resources", () -> instances.add(RESOURCES));
         LettuceConnectionFactory factory = newFactory();
         beans.registerSingleton("factory", factory);
-        beans.registerDisposableBean("factory", factory);
+        beans.registerDisposableBean("factory", () -> instances.add(factory));
         createLocks(true);
         Object locks = beans.getBean("locks");
         beans.destroySingletons();
         // The first two entries keep the former instances reachable.
-        assertEquals(List.of(locks, factory, resources), instances.subList(2, instances.size()));
+        assertEquals(List.of(locks, factory, RESOURCES), instances.subList(2, instances.size()));
     }
 
     /** Its type argument does not name the product. */
@@ -289,27 +367,23 @@ class ContextEndTest {
     @Test
     void anInnerBeanMayHaveTheNameOfARemovedBean() {
         end();
-        create("inner", new ResourcesFactory());
+        create("inner", new RecordFactory("", String.class));
         beans.removeBeanDefinition("inner");
-        assertNewInnerBeanIsDestroyed();
+        assertNewInnerBeanIsDestroyedLast();
     }
 
     @Test
     void anInnerBeanMayHaveTheNameOfADestroyedInnerBean() {
         end();
-        createWithInnerBean("former", "inner", new RecordFactory(RESOURCES, null), false);
+        createWithInnerBean("former", "inner", new RecordFactory("", String.class), true);
         beans.destroySingleton("former");
-        assertNewInnerBeanIsDestroyed();
+        assertNewInnerBeanIsDestroyedLast();
     }
 
-    private void assertNewInnerBeanIsDestroyed() {
-        List<Object> instances = new ArrayList<>();
-        createFactoryWithInnerBean(RESOURCES);
-        beans.addBeanPostProcessor(
-                (DestructionAwareBeanPostProcessor) (bean, name) -> instances.add(bean));
-        Object factory = beans.getBean("factory");
-        beans.destroySingletons();
-        assertEquals(List.of(factory, RESOURCES), instances);
+    private void assertNewInnerBeanIsDestroyedLast() {
+        destroyed.clear();
+        createFactoryWithInnerBean(new ResourcesFactory(), true);
+        assertOrder("locks", "executor", "factory", "inner");
     }
 
     @Test
