@@ -7,6 +7,8 @@ import io.lettuce.core.resource.ClientResources;
 
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.aop.MethodBeforeAdvice;
 import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.aop.target.HotSwappableTargetSource;
@@ -93,6 +95,23 @@ class ContextEndTest {
         end().stop();
         beans.destroySingleton("factory");
         assertEquals(List.of("locks", "factory"), destroyed);
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void thePostponedFactoryCanBeLookedUp(boolean dependsOnYoungerBean) {
+        end();
+        List<Object> found = new ArrayList<>();
+        create("executor", (DisposableBean) () -> found.add(beans.getBean("factory")));
+        LettuceConnectionFactory factory = newFactory();
+        create("factory", factory);
+        create("younger", new Object());
+        if (dependsOnYoungerBean) {
+            beans.registerDependentBean("younger", "factory");
+        }
+        createLocks(true);
+        assertOrder("locks", "younger", "executor", "factory");
+        assertEquals(List.of(factory), found);
     }
 
     @Test
