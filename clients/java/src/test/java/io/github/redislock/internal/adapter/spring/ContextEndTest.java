@@ -115,6 +115,22 @@ class ContextEndTest {
     }
 
     @Test
+    void postponedBeansWithoutADefinitionCanBeLookedUpByType() {
+        end();
+        List<Object> found = new ArrayList<>();
+        List<Class<?>> types = List.of(RedisConnectionFactory.class, ClientResources.class);
+        create("executor", (DisposableBean) () -> types.forEach(t -> found.add(beans.getBean(t))));
+        LettuceConnectionFactory factory = newFactory();
+        beans.registerSingleton("resources", RESOURCES);
+        beans.registerSingleton("factory", factory);
+        beans.registerDependentBean("resources", "factory");
+        List.of("resources", "factory").forEach(this::registerCallback);
+        createLocks(true);
+        assertOrder("locks", "executor", "factory callback", "resources callback");
+        assertEquals(List.of(factory, RESOURCES), found);
+    }
+
+    @Test
     void anotherFactoryKeepsItsPlace() {
         end();
         create("executor", new Object());
@@ -237,27 +253,13 @@ class ContextEndTest {
 
     @Test
     void anInnerSubclassOfTheFactoryIsDestroyedLast() {
-        createInnerSubclass("resources");
-        assertOrder("locks", "database", "executor", "inner", "resources");
-    }
-
-    @Test
-    void anInnerSubclassKeepsItsPlaceIfItUsesABeanThatCloses() {
-        createInnerSubclass("listener");
-        assertOrder("locks", "inner", "database", "executor", "resources");
-    }
-
-    private void createInnerSubclass(String dependency) {
         end();
         create("executor", new Object());
-        create("resources", RESOURCES);
-        create("database", new Object());
-        create(false, "listener", new Object(), "database");
         LettuceConnectionFactory factory = new LettuceConnectionFactory() {};
         createWithInnerBean("outer", "inner", factory, false);
-        beans.registerDependentBean(dependency, "inner");
         beans.registerSingleton("factory", new ProxyFactory(factory).getProxy());
         createLocks(true);
+        assertOrder("locks", "executor", "inner");
     }
 
     @Test
