@@ -204,9 +204,9 @@ impl<M: Module> super::precise::WokenUp for Timer<M> {
 /// The polling interval while the server refuses writes.
 const POLL_US: u64 = 10_000;
 
-/// The maximum timer delay, one day, which keeps the server's arithmetic from overflowing. Later deadlines are reached
-/// by rearming.
-const MAX_WAIT_US: u64 = 24 * 60 * 60 * 1_000_000;
+/// The maximum timer delay, 30 minutes. Redis up to 7.2.1 overflows on a delay above 2^31 microseconds, or 35.8
+/// minutes, and then spins (redis#12474). Later deadlines are reached by rearming.
+const MAX_WAIT_US: u64 = 30 * 60 * 1_000_000;
 
 /// The server timer's callback.
 unsafe extern "C" fn on_fire<M: Module>(ctx: *mut raw::RedisModuleCtx, _data: *mut c_void) {

@@ -54,4 +54,16 @@ on_every_server! {
             assert_eq!(server.call(("MODULE", "LOAD", path.to_str().unwrap())), "OK");
         }
     }
+
+    // redis#12474: a delay above 35.8 minutes makes an idle Redis 7.0 spin.
+    fn a_distant_deadline_sets_the_timer_to_at_most_30_minutes(flavour) {
+        let server = Server::start(flavour);
+        assert!(server.call("LOCK.ACQUIRE k a 7200000").as_int() > 0);
+        let _waiter = waiter(&server, "b");
+        let [timer] = server.timers()[..] else {
+            panic!("not just one: {:?}", server.timers());
+        };
+        let longest = Duration::from_secs(30 * 60);
+        assert!(Duration::ZERO < timer.left && timer.left <= longest, "{timer:?}");
+    }
 }
