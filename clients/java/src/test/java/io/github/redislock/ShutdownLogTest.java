@@ -14,6 +14,12 @@ import org.springframework.boot.logging.LoggingSystem;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.data.redis.connection.jedis.JedisConnectionFactory;
 
+import java.io.File;
+import java.lang.ref.WeakReference;
+import java.net.URL;
+import java.net.URLClassLoader;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.logging.ConsoleHandler;
 import java.util.logging.Level;
 import java.util.logging.LogManager;
@@ -81,17 +87,78 @@ class ShutdownLogTest {
     })
     void commonsLoggingGetsOnlyAWarningThatLacksAHandler(String setting, int all, int commons)
             throws Exception {
-        String prefix = "org.apache.commons.logging.";
-        try (ChildJvm child =
-                new ChildJvm(
-                        CLASS_PATH,
-                        "-D" + prefix + "LogFactory=" + prefix + "impl.LogFactoryImpl",
-                        "-D" + prefix + "Log=" + prefix + "impl.SimpleLog",
-                        Program.class.getName(),
-                        setting)) {
+        try (ChildJvm child = startWithSimpleLog(Program.class, setting)) {
             child.assertExits(0);
             child.assertPrinted(all, "the event");
             child.assertPrinted(commons, "[WARN] redislock - the event");
+        }
+    }
+
+    private static ChildJvm startWithSimpleLog(Class<?> program, String argument) throws Exception {
+        String prefix = "org.apache.commons.logging.";
+        return new ChildJvm(
+                CLASS_PATH,
+                "-D" + prefix + "LogFactory=" + prefix + "impl.LogFactoryImpl",
+                "-D" + prefix + "Log=" + prefix + "impl.SimpleLog",
+                program.getName(),
+                argument);
+    }
+
+    /** Deploys the library several times, each time in a new class loader. */
+    static final class Container {
+        private Container() {}
+
+        @SuppressWarnings("PMD.DoNotCallGarbageCollectionExplicitly") // It is the test's subject.
+        public static void main(String[] arguments) throws Exception {
+            Logger logger = Logger.getLogger("io.github.redislock");
+            logger.addHandler(new ConsoleHandler());
+            logger.setUseParentHandlers(false);
+            List<WeakReference<Class<?>>> undeployed =
+                    List.of(new WeakReference<>(deploy()), new WeakReference<>(deploy()));
+            Class<?> older = deploy();
+            Class<?> newest = deploy();
+            ServerProcess.waitUntil(
+                    "the undeployed copies are collected",
+                    () -> {
+                        System.gc();
+                        return undeployed.stream().allMatch(log -> log.refersTo(null));
+                    });
+
+            Class<?> log = arguments[0].equals("older") ? older : newest;
+            warn(log, "before the shutdown");
+            logger.setUseParentHandlers(true);
+            LogManager.getLogManager().reset();
+            warn(log, "during the shutdown");
+        }
+
+        /** Returns the deployment's copy of {@link Log}. */
+        @SuppressWarnings("PMD.CloseResource") // The deployment goes on loading classes.
+        private static Class<?> deploy() throws Exception {
+            List<URL> jars = new ArrayList<>();
+            for (String entry : CLASS_PATH.split(File.pathSeparator)) {
+                jars.add(new File(entry).toURI().toURL());
+            }
+            ClassLoader loader =
+                    new URLClassLoader(
+                            jars.toArray(URL[]::new), ClassLoader.getPlatformClassLoader());
+            Class<?> log = loader.loadClass(Log.class.getName());
+            log.getMethod("prepareForShutdown").invoke(null);
+            return log;
+        }
+
+        private static void warn(Class<?> log, String event) throws Exception {
+            Thread.currentThread().setContextClassLoader(log.getClassLoader());
+            log.getMethod("warnNow", String.class, String.class).invoke(null, event, "its cause");
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"newest", "older"})
+    void undeployedCopiesAreCollectedAndARunningOneWarnsOnce(String deployment) throws Exception {
+        try (ChildJvm child = startWithSimpleLog(Container.class, deployment)) {
+            child.assertExits(0);
+            child.assertPrinted(1, "before the shutdown");
+            child.assertPrinted(1, "during the shutdown");
         }
     }
 
