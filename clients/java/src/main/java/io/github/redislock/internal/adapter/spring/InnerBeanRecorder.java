@@ -23,7 +23,7 @@ import java.util.concurrent.ConcurrentHashMap;
  * <p>Judges a {@code FactoryBean} by its product. Its type argument may be missing, or name an
  * absent class.
  */
-final class OriginalsRecorder
+final class InnerBeanRecorder
         implements MergedBeanDefinitionPostProcessor,
                 InstantiationAwareBeanPostProcessor,
                 DestructionAwareBeanPostProcessor {
@@ -44,7 +44,7 @@ final class OriginalsRecorder
     /** Null without Lettuce. */
     private final Class<?> resourcesType;
 
-    OriginalsRecorder(DefaultListableBeanFactory beans, Class<?> resourcesType) {
+    InnerBeanRecorder(DefaultListableBeanFactory beans, Class<?> resourcesType) {
         this.beans = beans;
         this.resourcesType = resourcesType;
     }
