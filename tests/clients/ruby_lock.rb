@@ -86,3 +86,28 @@ ensure
   admin.call('ACL', 'DELUSER', 'ruby')
 end
 raise "expected one warning, got #{output.string.inspect}" unless output.string.scan('NOPERM').one?
+
+# redis-rb#697: each remedy of examples/README.md takes an abandoned wait out of the queue.
+def wait_for_lock(redis, wait_ms) = RedisLock.with(redis, 'ruby:busy', ttl_ms: 60_000, wait_ms:) { raise 'granted' }
+
+REMEDIES = {
+  own_limit: ->(redis) { wait_for_lock(redis, 500) },
+  exception_class: ->(redis) { Timeout.timeout(0.5, Timeout::Error) { wait_for_lock(redis, 0) } },
+  close: lambda do |redis|
+    Timeout.timeout(0.5) { wait_for_lock(redis, 0) }
+  ensure
+    redis.close
+  end
+}.freeze
+
+REMEDIES.each do |name, wait|
+  waiter = connect
+  RedisLock.with(admin, 'ruby:busy', ttl_ms: 60_000) do
+    wait.call(waiter)
+  rescue Timeout::Error, RedisLock::Busy
+    Timeout.timeout(30, nil, "#{name}: the abandoned wait is still queued") do
+      sleep 0.05 until Hash[*admin.call('LOCK.INFO', 'ruby:busy')].fetch('waiters').zero?
+    end
+  end
+  raise "#{name}: the abandoned wait took the lock" if admin.exists?('ruby:busy')
+end

@@ -16,9 +16,10 @@ const RUNBOOKS: &[&str] = &[
 
 #[test]
 fn every_fenced_block_has_a_language_that_is_tested() {
-    const KNOWN: [&str; 10] = [
+    const KNOWN: [&str; 11] = [
         "acl",
         "conf",
+        "csharp",
         "mermaid",
         "redis",
         "redis quorum",

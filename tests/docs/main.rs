@@ -10,6 +10,7 @@
 //! - `sh`: commands that [`command_lines`] recognises.
 //! - `bash`: allowed only on the pages that `tests/runbooks` executes, which [`languages`] lists.
 //! - `sql`: statements that [`sql`] runs in `sqlite3`. A write with a `:token` must reject a stale token.
+//! - `csharp`: not compiled. [`dotnet`] sends its commands.
 //! - `syntax`: must match `LOCK.HELP`. See [`mod@reference`].
 //! - `mermaid`: the lock commands and options in a diagram must exist. See [`mod@reference`].
 //! - `tree`: the files and folders must exist. See [`trees`].
@@ -26,6 +27,7 @@
 
 mod command_lines;
 mod configs;
+mod dotnet;
 mod excerpts;
 mod first_steps;
 mod guide;
