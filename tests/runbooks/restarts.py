@@ -4,13 +4,13 @@ import re
 import shlex
 from argparse import Namespace
 
-from readme import HEADINGS, shell_with_the_deb, steps
+from readme import PAGES, shell_with_the_deb, steps
 from set_up import assert_comes_back, edit, file_of, restart, stock
-from support import configure, has_data
+from support import configure, deployed, has_data, store_data
 
 from testkit import MODULE, guide, temporary, wait_until
 from testkit.access import documented_rules
-from testkit.deployments import Installed
+from testkit.deployments import Installed, Sharded
 from testkit.paths import ROOT
 
 NO_CONFIG = 'rename-command CONFIG ""'
@@ -31,9 +31,8 @@ def await_field(server: Installed, field: str) -> None:
 def blocks_that_set_up() -> list[tuple[str, str]]:
     """Each page's text, with its block that applies the plan and restarts."""
     return [
-        *(((ROOT / page).read_text(), steps()[1]) for page in HEADINGS),
+        *(((ROOT / page).read_text(), steps(page)[1]) for page in PAGES),
         (guide.text("setup.md"), guide.block("setup.md", "setup --yes")),
-        (guide.text("best-effort.md"), guide.block("best-effort.md", "effort --yes")),
         (guide.text("best-effort.md"), guide.block("best-effort.md", "setup --yes")),
     ]
 
@@ -137,6 +136,47 @@ def advice_before_a_restart_keeps_data_and_users(options: Namespace, flavour: st
             assert has_data(server)
             assert server.call("GET", "late") == b"1"
             assert server.call("ACL", "DRYRUN", "name", "SET", "order:17:state", "new") == b"OK"
+
+
+def remedy_for_unsaved_users_replaces_their_lines(options: Namespace, flavour: str) -> None:
+    old = "user app on >secret ~order:* +get"
+    # A new command gives a warning, and a new key pattern a problem.
+    for file, rules, status in (("server.conf", ["+set"], 0), ("users.conf", ["+set", "~a"], 1)):
+        with stock(flavour) as server:
+            (server.home / "users.conf").touch()
+            server.add_line(f"include {server.home}/users.conf")
+            path = server.home / file
+            path.write_text(f"{path.read_text()}{old}\n")
+            restart(server)
+            server.call("ACL", "SETUSER", "app", *rules)
+
+            plan = configure(options, server, "setup", status=status)
+            assert re.search("app\\. .*ACL LIST.* replace .* delete those, also in incl", plan), (
+                plan
+            )
+            path.write_text(path.read_text().replace(old, ""))
+            server.add_line(server.call("ACL", "LIST")[0].decode())
+            assert_comes_back(options, server)
+            assert server.call("ACL", "DRYRUN", "app", "SET", "order:17", "new") == b"OK"
+
+
+def frozen_primary_killed_after_the_promotion_loses_no_data(
+    _options: Namespace, flavour: str
+) -> None:
+    advice = guide.text("cluster.md").split("kill it only after")[1]
+    name, value = quoted(advice, "role:").split(":")
+    traits = {"replicas": 1, "is_protected": False, "lines": ('save ""',)}
+    with deployed(Sharded, flavour, timeout_s=5, **traits) as cluster:
+        primary, replica = cluster.servers
+        store_data(primary)
+        wait_until("the replica has the data", lambda: replica.call("DBSIZE"))
+        primary.freeze()
+        wait_until("the promotion", lambda: replica.info("replication")[name] == value)
+        # Debian's unit has Restart=always.
+        primary.crash()
+        primary.start_again()
+        wait_until("the old primary has the data", lambda: primary.call("DBSIZE"))
+        assert has_data(replica)
 
 
 def sentinel_keeps_a_saved_user(_options: Namespace, flavour: str) -> None:

@@ -179,6 +179,8 @@ def cases():
                 restarts.plan_warns_until_the_first_snapshot_has_ended,
                 restarts.pasted_blocks_start_no_server_after_a_refusal,
                 restarts.advice_before_a_restart_keeps_data_and_users,
+                restarts.remedy_for_unsaved_users_replaces_their_lines,
+                restarts.frozen_primary_killed_after_the_promotion_loses_no_data,
                 restarts.sentinel_keeps_a_saved_user,
                 restarts.hidden_includes_give_no_false_advice,
                 restarts.unsaved_primary_moves_to_strict_by_a_failover,

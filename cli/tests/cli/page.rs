@@ -1,9 +1,38 @@
-//! Runs the lines of docs/jobs.md and docs/reference/cli.md that start with `redis-lock`, and the READMEs' job.
+//! Runs the lines of docs/jobs.md and docs/reference/cli.md that start with `redis-lock`, and the pages' cron lines.
 
 use crate::support::{Expect, Terminal};
 use std::fs;
 use std::os::unix::fs::symlink;
 use testkit::{Server, address, cli, on_servers, root};
+
+fn line_of<'p>(page: &'p str, start: &str) -> &'p str {
+    page.lines().find(|line| line.starts_with(start)).unwrap()
+}
+
+/// Replaces the example's address with that of `server`. Panics if the line lacks that address, or has another.
+fn on_loopback(line: &str, server: &Server) -> String {
+    const EXAMPLE: &str = "10.0.0.2:6379";
+    assert!(line.contains(EXAMPLE), "no shared server in: {line}");
+    let line = line.replace(EXAMPLE, &address(server));
+    cli::check_addresses(&line, &[address(server)]).unwrap();
+    line
+}
+
+/// Runs a cron line three times without an address in the environment, and returns each output. The programs `report`
+/// and `send` print their names.
+fn run_on_three_hosts(line: &str, server: &Server) -> [String; 3] {
+    cli::check_addresses(line, &[address(server)]).unwrap();
+    // A child process writes the programs. A descriptor of ours could leak into another test's fork, and cause ETXTBSY.
+    let install = r"for name in report send; do printf '#!/bin/sh\necho %s\n' $name >$name; chmod +x $name; done";
+    let run = |script| {
+        let mut shell = cli::command("sh");
+        shell.args(["-c", script]).current_dir(server.dir());
+        shell.env("HOME", server.dir()).env("SHELL", "/bin/sh");
+        shell.exits(0).0
+    };
+    run(install);
+    [line; 3].map(run)
+}
 
 on_servers! {
     [redis_8_8]
@@ -37,15 +66,28 @@ on_servers! {
         assert_eq!(replica.info("replication")["role"], "master");
     }
 
-    fn readme_job_runs_on_the_first_host_and_the_second_skips_it(flavour) {
+    fn readme_job_runs_on_the_first_host_and_the_others_skip_it(flavour) {
         for page in ["README.md", "README.zh-CN.md"] {
             let server = Server::start(flavour);
-            symlink("/bin/echo", server.dir().join("report")).unwrap();
             let text = fs::read_to_string(root().join(page)).unwrap();
-            let line = text.lines().find(|line| line.starts_with("redis-lock run")).unwrap();
-            let mut host = cli::command("sh");
-            host.args(["-c", line]).current_dir(server.dir()).env("REDIS_URL", cli::url(&server));
-            assert_eq!([host.exits(0).0, host.exits(0).0], ["\n", ""], "{page}");
+            let line = on_loopback(line_of(&text, "redis-lock run"), &server);
+            assert_eq!(run_on_three_hosts(&line, &server), ["report\n", "", ""], "{page}");
+        }
+    }
+
+    fn cron_job_of_several_commands_runs_once_only_with_the_command_option(flavour) {
+        let page = fs::read_to_string(root().join("docs/jobs.md")).unwrap();
+        let quoted = |start| page.split('`').find(|code| code.starts_with(start)).unwrap();
+        let line = line_of(&page, "set -a");
+        for (line, on_other_hosts) in [
+            (line.replace(quoted("-- "), quoted("-c ")), ""),
+            (format!("{line} && ./send"), "send\n"),
+        ] {
+            let server = Server::start(flavour);
+            let variable = on_loopback(line_of(&page, "REDIS_LOCK_URL="), &server);
+            fs::write(server.dir().join("redis-lock.env"), variable).unwrap();
+            let expected = ["report\nsend\n", on_other_hosts, on_other_hosts];
+            assert_eq!(run_on_three_hosts(&line, &server), expected, "{line}");
         }
     }
 }
