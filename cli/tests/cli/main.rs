@@ -24,6 +24,7 @@ mod outages;
 #[cfg(target_os = "linux")]
 mod overlap;
 mod page;
+mod protected_mode;
 mod replica_cycles;
 mod replicas;
 #[cfg(target_os = "linux")]

@@ -1,0 +1,51 @@
+//! Tests the error for a server in protected mode.
+//!
+//! A real server admits clients on loopback, and another address needs privileges. So these tests use a mock, and
+//! `tests/host/other_hosts.py` uses a real server.
+
+use crate::support::{Expect, login, redis_lock_at, urls};
+use std::io::{Read, Write};
+use std::net::TcpListener;
+use std::thread;
+
+const DENIED: &str = "DENIED Redis is running in protected mode";
+
+/// Starts a mock that sends one error on each connection, and then closes the connection. Returns its URL.
+fn start_protected_server() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = urls([listener.local_addr().unwrap().port()]);
+    thread::spawn(move || {
+        for mut stream in listener.incoming().map_while(Result::ok) {
+            // Closing with an unread request would reset the connection.
+            let _ = stream.read(&mut [0; 1024]);
+            let _ = stream.write_all(format!("-{DENIED}\r\n").as_bytes());
+        }
+    });
+    url
+}
+
+#[test]
+fn protected_mode_is_not_reported_as_a_wrong_password() {
+    let url = start_protected_server();
+    let [user, password] = login("jobs");
+    for credentials in [&[][..], &[password], &[user, password]] {
+        for (arguments, status) in [
+            ("run -n -E 0 job -- true", 77),
+            ("run --quorum job -- true", 77),
+            ("list", 77),
+            ("show job", 77),
+            ("release job --token 1", 77),
+            ("top --once", 77),
+            ("doctor", 77),
+            ("ready", 77),
+            ("failover", 77),
+        ] {
+            let (output, error) = redis_lock_at(&url, arguments)
+                .envs(credentials.iter().copied())
+                .exits(status);
+            let text = output + &error;
+            assert!(text.contains(DENIED), "{arguments}: {text}");
+            assert!(!text.contains("REDIS_LOCK_AUTH"), "{arguments}: {text}");
+        }
+    }
+}
