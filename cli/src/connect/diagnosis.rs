@@ -14,7 +14,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) fn explain(server: &ConnectionInfo, error: RedisError) -> Failure {
     let is_unexplained = tls_errors::explain(&error.to_string()).is_none();
     let is_timeout = error.is_timeout();
-    let was_closed = error.is_connection_dropped() && !error.is_connection_refusal();
+    let was_closed = was_closed(&error);
     let failure = Failure::from(error);
     let password = server.redis_settings().password().unwrap_or_default();
     let needs_login = failure.status == status::REFUSED && password.is_empty();
@@ -42,6 +42,11 @@ pub(super) fn explain(server: &ConnectionInfo, error: RedisError) -> Failure {
         _ => return failure,
     };
     Failure::new(failure.status, format!("{failure}; {hint}"))
+}
+
+/// Whether the server accepted the connection, and then closed it.
+pub(super) fn was_closed(error: &RedisError) -> bool {
+    error.is_connection_dropped() && !error.is_connection_refusal()
 }
 
 /// Whether the port replies to a plain-text `PING`. Sends no credentials.

@@ -29,23 +29,31 @@ fn protected_mode_is_not_reported_as_a_wrong_password() {
     let url = start_protected_server();
     let [user, password] = login("jobs");
     for credentials in [&[][..], &[password], &[user, password]] {
-        for (arguments, status) in [
-            ("run -n -E 0 job -- true", 77),
-            ("run --quorum job -- true", 77),
-            ("list", 77),
-            ("show job", 77),
-            ("release job --token 1", 77),
-            ("top --once", 77),
-            ("doctor", 77),
-            ("ready", 77),
-            ("failover", 77),
+        for arguments in [
+            "run -n -E 0 job -- true",
+            "run --quorum job -- true",
+            "list",
+            "show job",
+            "release job --token 1",
+            "top --once",
+            "doctor",
+            "ready",
+            "failover",
         ] {
             let (output, error) = redis_lock_at(&url, arguments)
                 .envs(credentials.iter().copied())
-                .exits(status);
+                .exits(77);
             let text = output + &error;
             assert!(text.contains(DENIED), "{arguments}: {text}");
             assert!(!text.contains("REDIS_LOCK_AUTH"), "{arguments}: {text}");
         }
     }
+}
+
+#[test]
+fn protected_mode_is_reported_with_a_database_in_the_url() {
+    let url = format!("{}/3", start_protected_server());
+    let job = || redis_lock_at(&url, "run job -- true");
+    job().fails(77, "protected mode");
+    job().envs(login("jobs")).fails(69, DENIED);
 }
