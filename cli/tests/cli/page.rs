@@ -18,15 +18,17 @@ fn on_loopback(line: &str, server: &Server) -> String {
     line
 }
 
-/// Runs a cron line three times without an address in the environment, and returns each output. The programs `report`
-/// and `send` print their names.
+/// Runs a cron line three times without an address in the environment, and returns each output. The programs `report`,
+/// `send` and `send-report` print their names.
 fn run_on_three_hosts(line: &str, server: &Server) -> [String; 3] {
     cli::check_addresses(line, &[address(server)]).unwrap();
     // A child process writes the programs. A descriptor of ours could leak into another test's fork, and cause ETXTBSY.
-    let install = r"for name in report send; do printf '#!/bin/sh\necho %s\n' $name >$name; chmod +x $name; done";
+    let install = r"for name in report send send-report; do printf '#!/bin/sh\necho %s\n' $name >$name; chmod +x $name; done";
     let run = |script| {
+        // The man page's line looks for its job on the PATH.
+        let script = format!("PATH=$PATH:$HOME; {script}");
         let mut shell = cli::command("sh");
-        shell.args(["-c", script]).current_dir(server.dir());
+        shell.args(["-c", &script]).current_dir(server.dir());
         shell.env("HOME", server.dir()).env("SHELL", "/bin/sh");
         shell.exits(0).0
     };
@@ -66,12 +68,17 @@ on_servers! {
         assert_eq!(replica.info("replication")["role"], "master");
     }
 
-    fn readme_job_runs_on_the_first_host_and_the_others_skip_it(flavour) {
-        for page in ["README.md", "README.zh-CN.md"] {
+    fn readme_and_man_page_job_runs_on_the_first_host_and_the_others_skip_it(flavour) {
+        for (page, schedule, output) in [
+            ("README.md", "", "report\n"),
+            ("README.zh-CN.md", "", "report\n"),
+            ("packaging/redis-lock.1", "0 3 * * * ", "send-report\n"),
+        ] {
             let server = Server::start(flavour);
-            let text = fs::read_to_string(root().join(page)).unwrap();
-            let line = on_loopback(line_of(&text, "redis-lock run"), &server);
-            assert_eq!(run_on_three_hosts(&line, &server), ["report\n", "", ""], "{page}");
+            let text = fs::read_to_string(root().join(page)).unwrap().replace(r"\-", "-");
+            let line = line_of(&text, &format!("{schedule}redis-lock run"));
+            let line = on_loopback(line.trim_start_matches(schedule), &server);
+            assert_eq!(run_on_three_hosts(&line, &server), [output, "", ""], "{page}");
         }
     }
 
