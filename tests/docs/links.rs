@@ -26,7 +26,7 @@ const CONTEXT_LINES: usize = 2;
 
 /// The pages and headings that the messages and shipped files of a release cite. Installed programs and copied
 /// configuration files keep citing them, so never remove an entry.
-const CITED_BY_RELEASES: [(&str, &[&str]); 20] = [
+const CITED_BY_RELEASES: [(&str, &[&str]); 21] = [
     ("clients/java/REFERENCE.md", &["Kotlin coroutines"]),
     ("docs/cluster.md", &[]),
     ("docs/compatibility.md", &[]),
@@ -41,6 +41,7 @@ const CITED_BY_RELEASES: [(&str, &[&str]); 20] = [
         "docs/operate/failures.md",
         &["Choose a level", "The settings", "Which layout to choose"],
     ),
+    ("docs/operate/install.md", &["Serve other hosts"]),
     ("docs/operate/monitoring.md", &[]),
     (
         "docs/operate/operations.md",
