@@ -34,6 +34,7 @@ mod guide;
 mod languages;
 mod links;
 mod loopback;
+mod lua;
 mod pages;
 mod recipes;
 mod reference;
