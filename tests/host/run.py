@@ -14,10 +14,14 @@ from pathlib import Path
 import debian
 import lives
 import machine
+import other_hosts
 
 CASES = {
     "a host for jobs": lives.host_for_jobs,
     "a server that came with the package": lives.server_that_came_with_the_package,
+    "other hosts of a new server": partial(other_hosts.serve_other_hosts, kind="new"),
+    "other hosts with a nopass line": partial(other_hosts.serve_other_hosts, kind="nopass"),
+    "other hosts with an aclfile": partial(other_hosts.serve_other_hosts, kind="aclfile"),
     "one server": partial(lives.one_server, has_tls=False),
     "one server with TLS": partial(lives.one_server, has_tls=True),
     "Sentinel": partial(lives.sentinel, has_tls=False),

@@ -1,0 +1,122 @@
+"""Follows "Serve other hosts" in install.md, and runs the README's job from a second host."""
+
+import re
+
+import jobs
+from lives import readers
+from reader import CONFIGURATION
+
+from testkit import guide
+from testkit.paths import ROOT
+
+PAGE = "install.md"
+ACL_FILE = "/etc/redis/users.acl"
+PASSWORD, JOB_PASSWORD = "for-default", "for-jobs"
+AS_DEFAULT = f"REDIS_LOCK_AUTH={PASSWORD}"
+AS_JOBS = f"REDIS_LOCK_USER=jobs REDIS_LOCK_AUTH={JOB_PASSWORD}"
+UNREACHABLE, REFUSED = 69, 77
+
+
+def quoted(start):
+    """The section's first code span with this start, with the password filled in."""
+    section = guide.text(PAGE).split("\n## Serve other hosts\n")[1].split("\n## ")[0]
+    span = next(code for code in section.split("`")[1::2] if code.startswith(start))
+    return span.replace("PASSWORD", PASSWORD)
+
+
+def edit_line(server, pattern, replacement):
+    file = server.host.root / CONFIGURATION.lstrip("/")
+    text, count = re.subn(pattern, replacement, file.read_text(), flags=re.M)
+    assert count == 1, pattern
+    file.write_text(text)
+
+
+def restart(server):
+    # systemd refuses a sixth start within ten seconds, unless its counter is reset.
+    server.host.shell("sudo systemctl reset-failed redis-server")
+    server.host.shell(guide.block(PAGE, "systemctl restart"))
+
+
+def call(server, command):
+    """Sends a command from a shell that was prepared as the third step says."""
+    return server.host.shell(server.as_root(f"redis-cli -e {command}"), f"{PASSWORD}\n")
+
+
+def start_new_server(server, kind):
+    """Follows "A new server", and declares the user that jobs.md asks for."""
+    server.host.shell(guide.block(PAGE, "install redis-server"))
+    for word in ("loadmodule", "appendonly"):
+        server.add_lines(guide.block(PAGE, word, language="conf"))
+    user = guide.block("setup.md", "user jobs").replace("PASSWORD", JOB_PASSWORD)
+    server.add_lines(user, file=ACL_FILE if kind == "aclfile" else CONFIGURATION)
+    if kind == "aclfile":
+        server.add_lines(f"aclfile {ACL_FILE}")
+    if kind == "nopass":
+        server.add_lines("user default on nopass ~* &* +@all")
+    restart(server)
+
+
+def job_line(server):
+    (line,) = re.findall(r"^redis-lock run .*", (ROOT / "README.md").read_text(), re.M)
+    assert f" {server.host.address}:6379 " in line, line
+    return line
+
+
+def assert_job_fails(client, server, login, status, cause):
+    jobs.write_report(client.host)
+    output = client.host.shell(f"{login} {job_line(server)} 2>&1 && exit 1; test $? = {status}")
+    assert cause in output, output
+    assert client.host.shell("cat token") == ""
+
+
+def assert_protected_mode(client, server):
+    for login in ("", AS_DEFAULT, AS_JOBS):
+        assert_job_fails(client, server, login, REFUSED, "protected mode")
+
+
+def assert_job_runs_only_with_a_password(client, server):
+    assert quoted("NOAUTH") in server.host.shell(quoted("redis-cli"))
+    assert call(server, "PING") == "PONG"
+    assert_job_fails(client, server, "", REFUSED, "NOAUTH")
+    for login in (AS_DEFAULT, AS_JOBS):
+        assert_job_fails(client, server, f"{login}-wrong", REFUSED, "authentication failed")
+        client.host.shell(f"{login} {job_line(server)}")
+        assert client.host.shell("cat token").isdigit()
+        # The minimum hold would make the next job skip its run.
+        assert call(server, "DEL job:report") == "1"
+
+
+def serve_other_hosts(options, kind):
+    """`kind` is "new", "nopass" for a server with a `user default` line, or "aclfile"."""
+    with readers(options, 2, has_tls=False) as (server, client):
+        for reader in (server, client):
+            reader.install(options.package)
+        start_new_server(server, kind)
+        server.host.shell("redis-cli -e SET data kept")
+        # A shared lock is a transaction in the AOF, which a restricted default user would lose.
+        token = server.host.shell("redis-cli -e LOCK.ACQUIRE order:17 alice 3600000 SHARED")
+        assert_job_fails(client, server, AS_JOBS, UNREACHABLE, "Connection refused")
+
+        # The page restarts once. The earlier restarts show that no step can be left out.
+        edit_line(server, f"^{quoted('bind')} .*", rf"\g<0> {server.host.address}")
+        restart(server)
+        assert_protected_mode(client, server)
+
+        server.add_lines(f"{quoted('requirepass')} {PASSWORD}")
+        if kind != "new":
+            restart(server)
+            assert_protected_mode(client, server)
+        if kind == "nopass":
+            edit_line(server, f"^(user default .*){quoted('nopass')}", rf"\1{quoted('>')}")
+        if kind == "aclfile":
+            server.add_lines(quoted("user default on"), file=ACL_FILE)
+        restart(server)
+        assert_job_runs_only_with_a_password(client, server)
+
+        # The first step's remedy for an address that comes up late.
+        edit_line(server, "^bind .*", quoted("bind *"))
+        restart(server)
+        assert_job_runs_only_with_a_password(client, server)
+
+        assert call(server, "GET data") == "kept"
+        assert call(server, f"LOCK.RELEASE order:17 alice TOKEN {token}") == "1"
