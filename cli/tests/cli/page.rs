@@ -26,7 +26,7 @@ fn run_on_three_hosts(line: &str, server: &Server) -> [String; 3] {
     let install = r"for name in report send send-report; do printf '#!/bin/sh\necho %s\n' $name >$name; chmod +x $name; done";
     let run = |script| {
         // The man page's line looks for its job on the PATH.
-        let script = format!("PATH=$PATH:$HOME; {script}");
+        let script = format!("PATH=$HOME:$PATH; {script}");
         let mut shell = cli::command("sh");
         shell.args(["-c", &script]).current_dir(server.dir());
         shell.env("HOME", server.dir()).env("SHELL", "/bin/sh");
