@@ -9,8 +9,10 @@ use crate::support::{
     urls, wait_for_waiters,
 };
 use nix::sys::signal::Signal;
+use std::net::TcpListener;
 use std::thread;
-use testkit::{Proxy, Quorum, Server, cli, on_servers, wait_until};
+use std::time::Duration;
+use testkit::{Proxy, Quorum, Server, cli, on_servers, wait_for, wait_until};
 
 /// Starts `run --quorum` behind another holder of `job`, and returns when it waits.
 fn waiting_on_quorum(node: &Server, options: &str) -> Wrapper {
@@ -210,6 +212,27 @@ on_servers! {
         wait_until("a refusal", || has_seen(&new, "errorstats", "errorstat_QUIET"));
         new.raw().pipeline(["CLIENT KILL TYPE normal", "LOCK.QUIET END"]);
         assert_eq!(job.status(), Some(3));
+    }
+
+    /// HAProxy holds a connection while it retries the server, and then closes it. Here it closes the first connection
+    /// after 2 s, and the second gets its reply after `run`'s 5 s of retries. So the second must be a retry, and no
+    /// probe for the cause of the first failure.
+    fn run_retries_when_a_proxy_closes_late_and_the_url_has_a_database(flavour) needs(databases, own_config) {
+        let server = Server::build(flavour).without_follower().start();
+        server.call("ACL SETUSER job on >secret ~* &* +@all");
+        let outage = TcpListener::bind("127.0.0.1:0").unwrap();
+        outage.set_nonblocking(true).unwrap();
+        let proxy = Proxy::start();
+        proxy.lead_to(outage.local_addr().unwrap().port());
+        let mut run = redis_lock_at(&format!("{}/3", urls([proxy.port()])), "run -n -E 0 --at-least 10m job --");
+        let mut job = Wrapper::start(run.envs(login("job")), "exit 3");
+        let first = wait_for("the first connection", || outage.accept().ok());
+        thread::sleep(Duration::from_secs(2));
+        proxy.lead_to(server.port());
+        server.call("CLIENT PAUSE 3100");
+        drop(first);
+        assert_eq!(job.status(), Some(3));
+        assert!(server.info("keyspace").contains_key("db3"));
     }
 
     /// Checks that `run -n` runs the job if the lock turns out to be free just after a refusal.
