@@ -135,6 +135,11 @@ fn assert_pauses(server: &Server) {
     let why = "may have followed another primary meanwhile";
     assert!(format!("{:?}", server.call("LOCK.DOCTOR")).contains(why));
     wait_until("a line in the log", || server.log().contains(why));
+    // `LOCK.QUIET END` would also end the quiet time of an earlier crash, which may still be running.
+    assert!(!format!("{:?}", server.call("LOCK.DOCTOR")).contains("QUIET END"));
+    for line in server.log().lines().filter(|line| line.contains(why)) {
+        assert!(!line.contains("QUIET END"), "{line}");
+    }
 }
 
 /// Asserts that `key` can be acquired soon. Retries to get past the brief pause in grants after a stall. The pause
