@@ -15,6 +15,7 @@ import debian
 import lives
 import machine
 import other_hosts
+import timers
 
 CASES = {
     "a host for jobs": lives.host_for_jobs,
@@ -22,6 +23,7 @@ CASES = {
     "other hosts of a new server": partial(other_hosts.serve_other_hosts, kind="new"),
     "other hosts with a nopass line": partial(other_hosts.serve_other_hosts, kind="nopass"),
     "other hosts with an aclfile": partial(other_hosts.serve_other_hosts, kind="aclfile"),
+    "a timer on three hosts": timers.job_runs_once_per_period,
     "one server": partial(lives.one_server, has_tls=False),
     "one server with TLS": partial(lives.one_server, has_tls=True),
     "Sentinel": partial(lives.sentinel, has_tls=False),
