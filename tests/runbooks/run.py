@@ -21,6 +21,7 @@ import hold_back
 import levels
 import loading
 import pods
+import pools
 import readme
 import refusals
 import resharding
@@ -134,6 +135,7 @@ def cases():
         (set_up.one_replica_without_a_failover, redis),
         (set_up.unfit_servers, redis),
         (set_up.shared_files, redis),
+        (pools.holder_renews_while_waiters_poll_over_its_pool, redis),
         (resharding.slot_open_on_replica, valkey),
         (data_safety.whole_life, oldest),
         (data_safety.whole_life, valkey),
