@@ -6,7 +6,7 @@ import jobs
 from lives import readers
 from reader import CONFIGURATION
 
-from testkit import guide
+from testkit import guide, wait_until
 from testkit.paths import ROOT
 
 PAGE = "install.md"
@@ -15,12 +15,16 @@ PASSWORD, JOB_PASSWORD = "for-default", "for-jobs"
 AS_DEFAULT = f"REDIS_LOCK_AUTH={PASSWORD}"
 AS_JOBS = f"REDIS_LOCK_USER=jobs REDIS_LOCK_AUTH={JOB_PASSWORD}"
 UNREACHABLE, REFUSED = 69, 77
+REPLICA, SENTINELS = 6380, (26379, 26380, 26381)
+
+
+def section():
+    return guide.text(PAGE).split("\n## Serve other hosts\n")[1].split("\n## ")[0]
 
 
 def quoted(start):
     """The section's first code span with this start, with the password filled in."""
-    section = guide.text(PAGE).split("\n## Serve other hosts\n")[1].split("\n## ")[0]
-    span = next(code for code in section.split("`")[1::2] if code.startswith(start))
+    span = next(code for code in section().split("`")[1::2] if code.startswith(start))
     return span.replace("PASSWORD", PASSWORD)
 
 
@@ -29,6 +33,16 @@ def edit_line(server, pattern, replacement):
     text, count = re.subn(pattern, replacement, file.read_text(), flags=re.M)
     assert count == 1, pattern
     file.write_text(text)
+
+
+def add_address(server):
+    """Follows the first step. A server does not start with an address beside a wildcard."""
+    wildcards = {quoted("*"), quoted("0.0.0.0")}
+    edit_line(
+        server,
+        f"^{quoted('bind')} .*",
+        lambda line: line[0] + f" {server.host.address}" * wildcards.isdisjoint(line[0].split()),
+    )
 
 
 def restart(server):
@@ -53,6 +67,8 @@ def start_new_server(server, kind):
         server.add_lines(f"aclfile {ACL_FILE}")
     if kind == "nopass":
         server.add_lines("user default on nopass ~* &* +@all")
+    if kind == "wildcard":
+        edit_line(server, "^bind .*", "bind 0.0.0.0")
     restart(server)
 
 
@@ -87,7 +103,7 @@ def assert_job_runs_only_with_a_password(client, server):
 
 
 def serve_other_hosts(options, kind):
-    """`kind` is "new", "nopass" for a server with a `user default` line, or "aclfile"."""
+    """`kind` is "new", "nopass" with a `user default` line, "aclfile", or "wildcard" in `bind`."""
     with readers(options, 2, has_tls=False) as (server, client):
         for reader in (server, client):
             reader.install(options.package)
@@ -95,15 +111,18 @@ def serve_other_hosts(options, kind):
         server.host.shell("redis-cli -e SET data kept")
         # A shared lock is a transaction in the AOF, which a restricted default user would lose.
         token = server.host.shell("redis-cli -e LOCK.ACQUIRE order:17 alice 3600000 SHARED")
-        assert_job_fails(client, server, AS_JOBS, UNREACHABLE, "Connection refused")
+        if kind == "wildcard":
+            assert_protected_mode(client, server)
+        else:
+            assert_job_fails(client, server, AS_JOBS, UNREACHABLE, "Connection refused")
 
         # The page restarts once. The earlier restarts show that no step can be left out.
-        edit_line(server, f"^{quoted('bind')} .*", rf"\g<0> {server.host.address}")
+        add_address(server)
         restart(server)
         assert_protected_mode(client, server)
 
         server.add_lines(f"{quoted('requirepass')} {PASSWORD}")
-        if kind != "new":
+        if kind in ("nopass", "aclfile"):
             restart(server)
             assert_protected_mode(client, server)
         if kind == "nopass":
@@ -115,8 +134,86 @@ def serve_other_hosts(options, kind):
 
         # The first step's remedy for an address that comes up late.
         edit_line(server, "^bind .*", quoted("bind *"))
+        # A reader who repeats the first step must leave that line as it is.
+        add_address(server)
         restart(server)
         assert_job_runs_only_with_a_password(client, server)
 
         assert call(server, "GET data") == "kept"
         assert call(server, f"LOCK.RELEASE order:17 alice TOKEN {token}") == "1"
+
+
+def second_user_with_nopass(options):
+    with readers(options, 2, has_tls=False) as (server, client):
+        for reader in (server, client):
+            reader.install(options.package)
+        start_new_server(server, "new")
+        server.add_lines("user app on nopass ~* &* +@all")
+        stranger = "REDIS_LOCK_USER=app REDIS_LOCK_AUTH=guessed"
+        add_address(server)
+        restart(server)
+        assert_job_fails(client, server, stranger, REFUSED, "protected mode")
+
+        # The default user's password ends protected mode for every user.
+        server.add_lines(f"{quoted('requirepass')} {PASSWORD}")
+        restart(server)
+        client.host.shell(f"{stranger} {job_line(server)}")
+        assert call(server, "DEL job:report") == "1"
+
+        (rule,) = re.findall(r"Replace other users' `(\w+)` too", section())
+        edit_line(server, f"^(user app .*){rule}", rf"\1{quoted('>')}")
+        restart(server)
+        assert_job_fails(client, server, stranger, REFUSED, "authentication failed")
+        client.host.shell(f"REDIS_LOCK_USER=app {AS_DEFAULT} {job_line(server)}")
+        assert client.host.shell("cat token").isdigit()
+
+
+def start_neighbour(host, port, *lines):
+    """Starts a replica or a Sentinel on the server's host."""
+    host.write(f"{port}/conf", "\n".join([f"port {port}", "bind 127.0.0.1", *lines, ""]).encode())
+    mode = "--sentinel" if port in SENTINELS else ""
+    host.shell(f"cd {port}; sudo systemd-run --same-dir redis-server conf {mode}")
+
+
+def sentinels_with_auth_pass(options):
+    """The primary has no password, so its replica and its Sentinels are on the same host."""
+    with readers(options, 2, has_tls=False) as (server, client):
+        for reader in (server, client):
+            reader.install(options.package)
+        start_new_server(server, "new")
+        server.host.shell("redis-cli -e SET data kept")
+        start_neighbour(server.host, REPLICA, "replicaof 127.0.0.1 6379")
+
+        def ask(port, command):
+            return server.host.shell(f"redis-cli -p {port} {command} || true")
+
+        def await_reply(ports, command, text):
+            wait_until(text, lambda: all(text in ask(port, command) for port in ports), interval=1)
+
+        def set_auth_pass(password):
+            for port in SENTINELS:
+                assert ask(port, f"SENTINEL SET main {quoted('auth-pass')} '{password}'") == "OK"
+
+        await_reply([REPLICA], "INFO replication", "master_link_status:up")
+        # After a split vote, the next election waits for twice `failover-timeout`.
+        lines = ("sentinel monitor main 127.0.0.1 6379 2", "sentinel failover-timeout main 10000")
+        for port in SENTINELS:
+            start_neighbour(server.host, port, *lines)
+        await_reply(SENTINELS, "INFO sentinel", "slaves=1,sentinels=3")
+
+        set_auth_pass(PASSWORD)
+        add_address(server)
+        server.add_lines(f"{quoted('requirepass')} {PASSWORD}")
+        restart(server)
+        assert_job_runs_only_with_a_password(client, server)
+        # A Sentinel learns the new run id from INFO, which needs the password.
+        run_id = re.search(r"run_id:(\w+)", call(server, "INFO server"))[1]
+        await_reply(SENTINELS, "SENTINEL MASTER main", f"runid\n{run_id}\nflags\nmaster\n")
+        assert ask(REPLICA, f"CONFIG SET masterauth {PASSWORD}") == "OK"
+        await_reply([REPLICA], "INFO replication", "master_link_status:up")
+        assert ask(REPLICA, "GET data") == "kept"
+
+        # Without the password, the Sentinels promote the replica beside a healthy primary.
+        set_auth_pass("")
+        await_reply([REPLICA], "INFO replication", "role:master")
+        assert "role:master" in call(server, "INFO replication")
