@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 from unittest import SkipTest
 
+import acl_roles
 import addresses
 import advice
 import best_effort
@@ -135,6 +136,9 @@ def cases():
         (set_up.one_replica_without_a_failover, redis),
         (set_up.unfit_servers, redis),
         (set_up.shared_files, redis),
+        (acl_roles.saved_roles_pass_and_differences_are_reported, valkey),
+        (acl_roles.remove_deletes_lock_commands_from_roles, valkey),
+        (acl_roles.setup_refuses_an_included_role_under_sentinel, valkey),
         (pools.holder_renews_while_waiters_poll_over_its_pool, redis),
         (resharding.slot_open_on_replica, valkey),
         (data_safety.whole_life, oldest),
@@ -201,6 +205,7 @@ def guards_data(case):
     """Whether the case follows steps that could cost an operator's data."""
     test = case[0]
     modules = (
+        acl_roles,
         data_safety,
         first_installation,
         hold_back,
