@@ -257,6 +257,18 @@ class WithLockStartUpTest {
         public void sell(String item) {}
     }
 
+    @Refused("failoverTimeout is \"15\": write a duration")
+    static class BareFailoverTimeout {
+        @WithLock(value = "k", failoverTimeout = "15")
+        public void sell(String item) {}
+    }
+
+    @Refused("failoverTimeout is \"-PT1S\": write a duration")
+    static class NegativeFailoverTimeout {
+        @WithLock(value = "k", failoverTimeout = "${patience:-PT1S}")
+        public void sell(String item) {}
+    }
+
     @Refused("at least a millisecond")
     static class NoLease {
         @WithLock(value = "k", ttl = "0")
