@@ -1,5 +1,6 @@
 package io.github.redislock;
 
+import static org.junit.jupiter.api.Assertions.assertArrayEquals;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
@@ -26,6 +27,7 @@ import org.springframework.context.annotation.Import;
 import org.springframework.context.annotation.Primary;
 import org.springframework.core.env.MapPropertySource;
 import org.springframework.data.redis.connection.RedisConnectionFactory;
+import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
 
 import reactor.core.publisher.Mono;
 
@@ -109,6 +111,59 @@ class AutoConfigurationTest {
         context.registerBean("own", RedisLocks.class, () -> new RedisLocks(new MemoryServer()));
         context.refresh();
         assertLocksAreInMemory();
+    }
+
+    @Test
+    void anExecutorThatDependsOnBootsLocksStartsWithAMemoryServer() {
+        context.register(InMemory.class, Scheduling.class, Jobs.class);
+        declareExecutor("io.github.redislock.redisLocks");
+        start();
+        assertLocksAreInMemory();
+    }
+
+    @Test
+    void anExecutorThatDependsOnBootsLocksStartsInATestSlice() {
+        context.register(InMemory.class, Scheduling.class, Jobs.class);
+        declareExecutor("io.github.redislock.redisLocks");
+        context.refresh();
+        assertLocksAreInMemory();
+    }
+
+    @Test
+    void anExecutorThatDependsOnBootsFactoryStartsInATestSlice() {
+        context.register(OwnBeans.class, InMemory.class, Scheduling.class, Jobs.class);
+        declareExecutor(
+                "redisConnectionFactory", "redisConnectionFactoryVirtualThreads", "redisLocks");
+        context.refresh();
+        assertLocksAreInMemory();
+        assertArrayEquals(
+                new String[] {"redisLocks"},
+                context.getBeanFactory().getDependenciesForBean("taskExecutor"));
+    }
+
+    @Test
+    void aMemoryServerKeepsADependencyOnAFactoryThatExists() {
+        context.register(InMemory.class);
+        declareExecutor("redisConnectionFactory");
+        start();
+        assertArrayEquals(
+                new String[] {"redisConnectionFactory"},
+                context.getBeanFactory().getDependenciesForBean("taskExecutor"));
+    }
+
+    @Test
+    void aMemoryServerDoesNotHideAMisspeltDependency() {
+        context.register(InMemory.class);
+        declareExecutor("redisConectionFactory");
+        String message = assertThrows(RuntimeException.class, context::refresh).getMessage();
+        assertTrue(message.contains("missing bean 'redisConectionFactory'"), message);
+    }
+
+    private void declareExecutor(String... dependsOn) {
+        context.registerBean(
+                "taskExecutor",
+                ThreadPoolTaskExecutor.class,
+                definition -> definition.setDependsOn(dependsOn));
     }
 
     static class OwnBeans {
