@@ -1,7 +1,7 @@
 //! Tests that holders keep their locks and waiters are served, in a simulation of whole coordinators and nodes.
 //!
 //! A lock that is being renewed must never be lost, provided that a majority replies in time and that nodes are
-//! restarted one at a time, with the pauses that `docs/operate/quorum-operations.md` prescribes.
+//! restarted one at a time, with the pauses that `docs/operate/quorum.md` prescribes.
 //!
 //! * `outage.rs`: free locks are granted after a node returns.
 //! * `server.rs`: a node with its event loop and its disk.
