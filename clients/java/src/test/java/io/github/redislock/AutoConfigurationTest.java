@@ -142,17 +142,26 @@ class AutoConfigurationTest {
     }
 
     @Test
-    void aMemoryServerKeepsADependencyOnAFactoryThatExists() {
+    void aTestSliceKeepsADependencyOnAFactoryThatExists() {
         context.register(InMemory.class);
+        context.registerBean("redisConnectionFactory", Object.class);
         declareExecutor("redisConnectionFactory");
-        start();
+        context.refresh();
         assertArrayEquals(
                 new String[] {"redisConnectionFactory"},
                 context.getBeanFactory().getDependenciesForBean("taskExecutor"));
     }
 
     @Test
-    void aMemoryServerDoesNotHideAMisspeltDependency() {
+    void aWholeApplicationThatNamesTheWrongFactoryFailsWithAMemoryServer() {
+        context.register(InMemory.class);
+        declareExecutor("redisConnectionFactoryVirtualThreads");
+        String message = assertThrows(RuntimeException.class, this::start).getMessage();
+        assertTrue(message.contains("missing bean 'redisConnectionFactoryVirtual"), message);
+    }
+
+    @Test
+    void aTestSliceDoesNotHideAMisspeltDependency() {
         context.register(InMemory.class);
         declareExecutor("redisConectionFactory");
         String message = assertThrows(RuntimeException.class, context::refresh).getMessage();
