@@ -182,13 +182,16 @@ def sentinels_with_auth_pass(options):
             reader.install(options.package)
         start_new_server(server, "new")
         server.host.shell("redis-cli -e SET data kept")
-        start_neighbour(server.host, REPLICA, "replicaof 127.0.0.1 6379")
+        start_neighbour(server.host, REPLICA, "replicaof 127.0.0.1 6379", "logfile log")
 
         def ask(port, command):
             return server.host.shell(f"redis-cli -p {port} {command} || true")
 
         def await_reply(ports, command, text):
             wait_until(text, lambda: all(text in ask(port, command) for port in ports), interval=1)
+
+        def set_masterauth(password):
+            assert ask(REPLICA, f"CONFIG SET {quoted('masterauth')} '{password}'") == "OK"
 
         def set_auth_pass(password):
             for port in SENTINELS:
@@ -201,6 +204,14 @@ def sentinels_with_auth_pass(options):
             start_neighbour(server.host, port, *lines)
         await_reply(SENTINELS, "INFO sentinel", "slaves=1,sentinels=3")
 
+        # An early `masterauth` cuts the replica off, and a failover would then lose writes.
+        set_masterauth(PASSWORD)
+        ask(REPLICA, "CLIENT KILL TYPE master")
+        log = f"sudo cat {REPLICA}/log"
+        wait_until("the refusal", lambda: "Unable to AUTH" in server.host.shell(log), interval=1)
+        set_masterauth("")
+        await_reply([REPLICA], "INFO replication", "master_link_status:up")
+
         set_auth_pass(PASSWORD)
         add_address(server)
         server.add_lines(f"{quoted('requirepass')} {PASSWORD}")
@@ -209,7 +220,7 @@ def sentinels_with_auth_pass(options):
         # A Sentinel learns the new run id from INFO, which needs the password.
         run_id = re.search(r"run_id:(\w+)", call(server, "INFO server"))[1]
         await_reply(SENTINELS, "SENTINEL MASTER main", f"runid\n{run_id}\nflags\nmaster\n")
-        assert ask(REPLICA, f"CONFIG SET masterauth {PASSWORD}") == "OK"
+        set_masterauth(PASSWORD)
         await_reply([REPLICA], "INFO replication", "master_link_status:up")
         assert ask(REPLICA, "GET data") == "kept"
 
