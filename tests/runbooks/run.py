@@ -139,7 +139,7 @@ def cases():
         (acl_roles.saved_roles_pass_and_differences_are_reported, valkey),
         (acl_roles.remove_deletes_lock_commands_from_roles, valkey),
         (acl_roles.setup_refuses_an_included_role_under_sentinel, valkey),
-        (pools.holder_renews_while_waiters_poll_over_its_pool, redis),
+        (pools.holder_renews_while_waiters_queue_over_its_pool, redis),
         (resharding.slot_open_on_replica, valkey),
         (data_safety.whole_life, oldest),
         (data_safety.whole_life, valkey),
