@@ -15,11 +15,11 @@ def keep_the_gil(seconds):
     ctypes.PyDLL(None).usleep(int(seconds * 1_000_000))
 
 
-def test_calls_below_a_tenth_of_the_ttl_keep_the_lock(client):
-    assert "Keep each below a tenth of the `ttl`" in REFERENCE.read_text()
+def test_calls_below_a_thirtieth_of_the_ttl_keep_the_lock(client):
+    assert "Keep each below a thirtieth of the `ttl`" in REFERENCE.read_text()
     with Lock(client, "k", ttl=10):
-        for _ in range(13):
-            keep_the_gil(0.95)
+        for _ in range(40):
+            keep_the_gil(0.32)
         assert client.exists("k")
 
 
