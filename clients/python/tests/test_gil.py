@@ -2,6 +2,8 @@
 
 import ctypes
 import pathlib
+import subprocess
+import sys
 
 import pytest
 
@@ -15,11 +17,11 @@ def keep_the_gil(seconds):
     ctypes.PyDLL(None).usleep(int(seconds * 1_000_000))
 
 
-def test_calls_below_a_thirtieth_of_the_ttl_keep_the_lock(client):
-    assert "Keep each below a thirtieth of the `ttl`" in REFERENCE.read_text()
-    with Lock(client, "k", ttl=10):
-        for _ in range(40):
-            keep_the_gil(0.32)
+def test_a_call_in_another_process_outlasts_the_ttl_and_keeps_the_lock(client):
+    assert "Run such work in another process" in REFERENCE.read_text()
+    work = "import ctypes; ctypes.PyDLL(None).usleep(7_000_000)"
+    with Lock(client, "k", ttl=6):
+        subprocess.run([sys.executable, "-c", work], check=True, timeout=60)
         assert client.exists("k")
 
 
