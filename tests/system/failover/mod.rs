@@ -9,6 +9,7 @@
 //! - `proof`: which failovers end the quiet time early. `make test-failover` repeats the `stays_quiet_*` tests, in
 //!   which it must not end early.
 //! - `returns`: a primary loses its replicas and gets one back.
+//! - `copies`: further replicas return after an untrusted one.
 //! - `costs`: the documented cost of routine events.
 //! - `freeze`: `WATCHDOG` on a primary that freezes briefly.
 //! - `stall`: a cluster's primary that reads old acknowledgements after a stall.
@@ -23,6 +24,7 @@
 //! `WAIT` behaved before Redis 7.0.12.
 
 mod cluster;
+mod copies;
 mod costs;
 mod countdown;
 mod cut;

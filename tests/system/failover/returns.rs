@@ -52,22 +52,7 @@ impl<const REPLICAS: usize> Servers<REPLICAS> {
                 Reply::Int(_)
             )
         });
-        self.wait_for_acknowledgements();
-    }
-
-    fn wait_for_acknowledgements(&self) {
-        let mut connection = self.old.raw();
-        let all = i64::try_from(REPLICAS).unwrap();
-        // `WAIT` waits for replication up to this connection's last write, and a new connection has none. Send a
-        // `PUBLISH`, which is replicated, so that `WAIT` covers everything written so far.
-        connection.call("PUBLISH nobody nothing");
-        wait_until("the replicas to have all", || {
-            connection.call(("WAIT", all, 100)) == all
-        });
-        // Wait at least a second, so that the module's periodic check of the replicas sees the acknowledgements.
-        let uptime = || self.old.info_number("server", "uptime_in_seconds");
-        let acknowledged_at = uptime();
-        wait_until("a second to pass", || uptime() > acknowledged_at + 1);
+        wait_for_acknowledgements(&self.old, REPLICAS);
     }
 
     fn cut(&self) {
@@ -85,6 +70,26 @@ impl Servers<2> {
         assert_eq!(new.call("REPLICAOF NO ONE"), "OK");
         follow(other, new);
     }
+}
+
+/// Writes to `primary`, and waits until that many `replicas` have acknowledged all of its writes.
+pub(super) fn wait_for_acknowledgements(primary: &Server, replicas: usize) {
+    let mut connection = primary.raw();
+    let all = i64::try_from(replicas).unwrap();
+    // `WAIT` waits for replication up to this connection's last write, and a new connection has none. Send a
+    // `PUBLISH`, which is replicated, so that `WAIT` covers everything written so far.
+    connection.call("PUBLISH nobody nothing");
+    wait_until("the replicas to have all", || {
+        connection.call(("WAIT", all, 100)) == all
+    });
+    wait_for_periodic_check(primary);
+}
+
+/// Waits at least a second of the server's uptime, in which the module's periodic check of the replicas runs.
+pub(super) fn wait_for_periodic_check(primary: &Server) {
+    let uptime = || primary.info_number("server", "uptime_in_seconds");
+    let began_at = uptime();
+    wait_until("a second to pass", || uptime() > began_at + 1);
 }
 
 pub(super) fn accepts_writes(server: &Server) -> bool {
@@ -124,7 +129,7 @@ fn back_up(primary: &Server, rights: &str) {
     assert!(fetched.status.success(), "{fetched:?}");
 }
 
-fn assert_pauses(server: &Server) {
+pub(super) fn assert_pauses(server: &Server) {
     assert_eq!(
         ask(server, "LOCK.ACQUIRE k b 1000").error_code(),
         Some("QUIET")
@@ -144,7 +149,7 @@ fn assert_pauses(server: &Server) {
 
 /// Asserts that `key` can be acquired soon. Retries to get past the brief pause in grants after a stall. The pause
 /// after a possible failover (the quiet time) lasts over `LONG` milliseconds here, far beyond the normal timeout.
-fn assert_grants(server: &Server, key: &str) {
+pub(super) fn assert_grants(server: &Server, key: &str) {
     wait_until("a grant", || {
         matches!(
             server.call(("LOCK.ACQUIRE", key, "b", 1_000)),
@@ -292,7 +297,7 @@ on_every_server! {
             follow(replica, &servers.old);
         }
         send_failing_sync_requests(&servers.old);
-        servers.wait_for_acknowledgements();
+        wait_for_acknowledgements(&servers.old, 2);
         assert_pauses(&servers.old);
     }
 }
