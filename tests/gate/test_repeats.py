@@ -133,7 +133,7 @@ class RustPrograms(Planted):
             {begin}; echo {shlex.quote(report)}; {end}"""
         )
         with mock.patch.dict(os.environ, environment), contextlib.redirect_stdout(io.StringIO()):
-            binary = Binary(suite, suite, str(program), self.home)
+            binary = Binary(suite, suite, str(program), self.home, self.home)
             remaining = repeat_once(run_tests(binary, ["t"], Launch([], {}, "")))
         self.assertEqual(self.outcome(not remaining), expected)
 

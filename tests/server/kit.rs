@@ -1,15 +1,18 @@
 //! Tests of the `testkit` harness itself. Most of these servers run without the module.
 
+use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
-use std::thread;
+use std::process::Command;
+use std::time::{Duration, SystemTime};
+use std::{env, thread};
 
 use redis::Commands;
 
 use testkit::{
-    Flavour, Reply, Server, find_server, module_errors, on_every_server, on_servers, wait_for,
-    wait_until,
+    Flavour, Reply, Server, find_server, module_errors, module_path, on_every_server, on_servers,
+    wait_for, wait_until,
 };
 
 /// A server without the module.
@@ -399,4 +402,44 @@ fn valgrind_parser_keeps_only_errors_with_a_module_stack_frame() {
     assert_eq!(errors.len(), 2, "{errors:?}");
     assert!(errors[0].starts_with("8 bytes"), "{errors:?}");
     assert!(errors[1].starts_with("9 bytes"), "{errors:?}");
+}
+
+#[test]
+fn module_is_found() {
+    assert!(module_path().is_file());
+}
+
+/// Runs `module_is_found` as `cargo test --target-dir` would, with a folder that is nowhere near the test program.
+#[test]
+fn missing_or_stale_module_in_cargos_library_path_fails_with_its_remedy() {
+    let home = tempfile::tempdir().unwrap();
+    let folder = home.path().join("my target/debug");
+    fs::create_dir_all(&folder).unwrap();
+    let library = folder.join("libredis_lock.so");
+    let source = home.path().join("my source.rs");
+    let assert_fails = |problem: String| {
+        let folders = [&folder.join("build/ring/out"), &folder];
+        let output = Command::new(env::current_exe().unwrap())
+            .args(["--exact", "kit::module_is_found", "--nocapture"])
+            .env_remove("REDIS_LOCK_MODULE")
+            .env_remove("REDIS_LOCK_ARTIFACTS")
+            .env("LD_LIBRARY_PATH", env::join_paths(folders).unwrap())
+            .output()
+            .unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        let expected = format!("{problem}: `scripts/test` builds it");
+        assert!(error.contains(&expected), "{error}");
+    };
+    assert_fails(format!("no module at {}", library.display()));
+
+    let escaped = |path: &Path| path.display().to_string().replace(' ', "\\ ");
+    let sources = format!("{}: {}\n", escaped(&library), escaped(&source));
+    fs::write(library.with_extension("d"), sources).unwrap();
+    File::create(&source).unwrap();
+    let earlier = SystemTime::now() - Duration::from_secs(60);
+    File::create(&library)
+        .unwrap()
+        .set_modified(earlier)
+        .unwrap();
+    assert_fails(format!("the module is older than {}", source.display()));
 }

@@ -46,7 +46,7 @@ def run(binary: Binary, tests: Sequence[str], launch: Launch) -> tuple[int, str]
     with subprocess.Popen(
         [binary.path, *launch.options, *tests],
         cwd=binary.folder,
-        env={**os.environ, **launch.environment},
+        env={**os.environ, "REDIS_LOCK_ARTIFACTS": str(binary.artifacts), **launch.environment},
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
