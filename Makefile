@@ -13,7 +13,10 @@ SHA256SUM := $(if $(filter Darwin,$(shell uname -s)),shasum -a 256,sha256sum)
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 # Always the whole workspace, because another set of packages has other features and compiles the dependencies again.
 BUILD_TESTS := cargo build --locked --workspace --lib --bins --tests
-DEBUG_MODULE = $(abspath $(TARGET)/debug/$(LIBRARY))
+# Where cargo puts the modules and the command. Unlike TARGET, this follows cargo's configuration, and can have spaces.
+ARTIFACTS = $(shell scripts/target-dir)
+DEBUG_MODULE = $(ARTIFACTS)/debug/$(LIBRARY)
+RELEASE_MODULE = $(ARTIFACTS)/release/$(LIBRARY)
 # ON="redis-7.2 valkey-9.1" or ON=/path/to/server replaces the servers that a target tests.
 on = --on $(or $(ON),$(REDIS_LOCK_SERVER),$(1))
 
@@ -44,15 +47,16 @@ help-all: ## List all targets
 	@echo "Daily targets:"; $(call list,1,27)
 	@echo; echo "Other targets:"; $(call list,0,27)
 
+# These recipes leave scripts/target-dir to the shell, since make would call it before install-deps has checked Rust.
 run: ## Build the module, start a server with it and show a short tour
 	scripts/install-deps --check-server --check-cli
 	$(MAKE) --no-print-directory build
-	scripts/tour $(TARGET)/release/$(LIBRARY)
+	scripts/tour "$$(scripts/target-dir)/release/$(LIBRARY)"
 
 quorum: ## Build the module and show a quorum lock that survives a crash
 	scripts/install-deps --check-server --check-cli
 	$(MAKE) --no-print-directory build
-	scripts/quorum $(TARGET)/release/$(LIBRARY)
+	scripts/quorum "$$(scripts/target-dir)/release/$(LIBRARY)"
 
 build: ## Build the optimized modules
 	cargo build --release --locked
@@ -60,7 +64,7 @@ build: ## Build the optimized modules
 cli: ## Build the redis-lock command
 	scripts/install-deps
 	cargo build --release --locked --package redis-lock-cli --bin redis-lock
-	ln -sf redis-lock $(TARGET)/release/redis-lock-top
+	ln -sf redis-lock "$$(scripts/target-dir)/release/redis-lock-top"
 
 top: cli
 
@@ -73,7 +77,7 @@ check-node: ## Run the Node.js package's linters and its own tests
 check-go: ## Run the Go package's linters and its own tests
 check-java: ## Run the Java package's linters and its own tests
 check-rust: ## Run the Rust package's linters and its own tests
-check-python check-node check-go check-java check-rust: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
+check-python check-node check-go check-java check-rust: export REDIS_LOCK_MODULE ?= $(RELEASE_MODULE)
 check-python check-node check-go check-java check-rust: check-%:
 	scripts/install-deps --$*
 	scripts/fetch-servers --default
@@ -87,7 +91,7 @@ test: $(if $(STRICT),servers) ## Run every test suite on one server
 	scripts/test unit server docs cli system --fetch --complete $(call on,default)
 
 # CLIENTS="redis-cli hiredis" and PACKAGES="python node" run only these. BUILT=1 says that `make build-clients` has just run.
-test-clients: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
+test-clients: export REDIS_LOCK_MODULE ?= $(RELEASE_MODULE)
 test-clients: servers ## Run the client packages and the examples against real servers
 	scripts/install-deps --clients
 	$(MAKE) --no-print-directory build

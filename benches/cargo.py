@@ -35,4 +35,5 @@ def program() -> Path:
     """Builds redis-lock. It mostly waits for servers, so the debug build of the tests will do."""
     command = ["cargo", "build", "--locked", "--workspace", "--lib", "--bins", "--tests"]
     subprocess.run(command, check=True, cwd=ROOT)
-    return ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "debug/redis-lock"
+    target = subprocess.check_output([ROOT / "scripts/target-dir"], text=True).rstrip("\n")
+    return Path(target, "debug/redis-lock")

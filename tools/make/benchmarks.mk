@@ -29,4 +29,4 @@ bench-smoke: servers ## Run every benchmark for one tiny round
 	$(MAKE) --no-print-directory build
 	python3 benches/run.py --smoke $(PARTS)
 
-instructions stalls soak bench bench-smoke: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
+instructions stalls soak bench bench-smoke: export REDIS_LOCK_MODULE ?= $(RELEASE_MODULE)

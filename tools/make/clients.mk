@@ -19,7 +19,7 @@ test-clients-sample: servers build-tests ## Run each package's own tests, and ea
 
 LONG_CLIENTS := test-packages-long test-examples-long test-packages-together
 test-clients-long: test-packages-long test-examples-long ## Run every scenario on every version of the Redis clients, and 10,000 locks
-$(LONG_CLIENTS): export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
+$(LONG_CLIENTS): export REDIS_LOCK_MODULE ?= $(RELEASE_MODULE)
 $(LONG_CLIENTS): servers optimized-for-clients
 test-packages-long: ## Run the part of test-clients-long that tests the packages
 	python3 clients/conformance/run.py --long $(PACKAGES)
@@ -35,7 +35,7 @@ optimized-for-clients:
 # Maven's runs are too short to repay the optimising compiler.
 check-java build-clients build-clients-sample test-clients test-clients-sample $(LONG_CLIENTS) test-schedules: export MAVEN_OPTS += -XX:TieredStopAtLevel=1 -XX:+UseSerialGC
 
-test-schedules: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
+test-schedules: export REDIS_LOCK_MODULE ?= $(RELEASE_MODULE)
 test-schedules: servers ## Run the client packages' long random-schedule tests
 	scripts/install-deps --clients
 	$(MAKE) --no-print-directory build

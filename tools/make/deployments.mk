@@ -5,7 +5,7 @@
 
 # Without ON, each layout runs on one or two servers. ON=all runs each on every server.
 RUNBOOKS = PYTHONPATH=tools:clients/python:$(TARGET)/runbooks python3 tests/runbooks/run.py \
-  "$(abspath $(RELEASES))" "$(abspath $(TARGET))/debug/redis-lock"
+  "$(abspath $(RELEASES))" "$(ARTIFACTS)/debug/redis-lock"
 test-runbooks: export REDIS_LOCK_MODULE ?= $(DEBUG_MODULE)
 test-runbooks: servers $(RELEASES)/0.1.1/$(LIBRARY) $(RELEASES)/$(LAST)/$(LIBRARY) $(TARGET)/runbooks/redis ## Follow the runbooks, the set-up page and the doctor's advice
 	$(BUILD_TESTS)
@@ -20,7 +20,7 @@ sample-runbooks: servers build-tests build-last-release $(TARGET)/runbooks/redis
 sample-stop-hook: servers build-tests
 	$(STOP_HOOK) --sample --on $(ON)
 
-STOP_HOOK = PYTHONPATH=tools python3 tests/runbooks/stop_hook.py "$(abspath $(TARGET))/debug/redis-lock"
+STOP_HOOK = PYTHONPATH=tools python3 tests/runbooks/stop_hook.py "$(ARTIFACTS)/debug/redis-lock"
 test-stop-hook test-stop-matrix: export REDIS_LOCK_MODULE ?= $(DEBUG_MODULE)
 test-stop-hook: test-stop-matrix $(RELEASES)/0.1.6-command ## Compare stops with and without the stop hook
 	$(STOP_HOOK) --old "$(abspath $(RELEASES))/0.1.6-command" --on $(ON)
@@ -28,12 +28,12 @@ test-stop-hook: test-stop-matrix $(RELEASES)/0.1.6-command ## Compare stops with
 # ONLY="01/0/ never" runs some cells, and ALL=1 runs each on every layout and server.
 test-stop-matrix: servers build-tests $(RELEASES)/0.1.7/$(LIBRARY) $(RELEASES)/0.1.7-command ## Stop every subset of a shard's hosts, with and without the hook
 	cp $(RELEASES)/0.1.7-command $(RELEASES)/0.1.7/redis-lock
-	PYTHONPATH=tools python3 tests/runbooks/stop_matrix.py "$(abspath $(TARGET))/debug/redis-lock" "$(abspath $(RELEASES))/0.1.7" \
+	PYTHONPATH=tools python3 tests/runbooks/stop_matrix.py "$(ARTIFACTS)/debug/redis-lock" "$(abspath $(RELEASES))/0.1.7" \
 	  $(if $(ALL),--all) $(if $(ONLY),-k $(ONLY))
 
 # These three need root, or sudo. SEEDS=1-25 runs a long history of each layout for each seed, LAYOUTS="sentinel quorum3" only these.
 AS_ROOT = $(if $(filter 0,$(shell id -u)),,sudo --preserve-env env "PATH=$$PATH:/usr/sbin:/sbin" "HOME=$$HOME" "PYTHONPATH=$$PYTHONPATH")
-test-partitions gaps: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
+test-partitions gaps: export REDIS_LOCK_MODULE ?= $(RELEASE_MODULE)
 test-partitions test-partitions-sample gaps test-gate: export PYTHONPATH = $(CURDIR)/tools:$(CURDIR)/clients/python:$(abspath $(TARGET))/runbooks
 test-partitions: servers $(TARGET)/runbooks/redis ## Check histories under real network partitions, as root
 	scripts/install-deps --partitions
@@ -52,7 +52,7 @@ gaps: servers $(TARGET)/runbooks/redis ## Measure the pause after the loss of a 
 test-monitoring: servers ## Check the alerts and the dashboard with a real Prometheus and redis_exporter
 	scripts/install-deps --monitoring
 	$(if $(REDIS_LOCK_MODULE),,$(MAKE) --no-print-directory build)
-	python3 tests/monitoring/run.py
+	REDIS_LOCK_MODULE="$(or $(REDIS_LOCK_MODULE),$(RELEASE_MODULE))" python3 tests/monitoring/run.py
 
 # PACKAGE=FILE tests this deb instead of a new one, EARLIER=FILE is that of 0.1.4, and ONLY="TLS jobs" runs some cases.
 EARLIER ?= $(RELEASES)/0.1.4.deb

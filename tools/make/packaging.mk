@@ -28,7 +28,7 @@ test-package-quick: ## Pack the binaries of make test, and check the packages
 	scripts/install-deps --test-package
 	$(BUILD_TESTS)
 	rm -rf $(TARGET)/packed && mkdir -p $(TARGET)/packed
-	install --strip $(TARGET)/debug/{libredis_lock.so,libredis_quorum.so,redis-lock} $(TARGET)/packed
+	install --strip "$(ARTIFACTS)"/debug/{libredis_lock.so,libredis_quorum.so,redis-lock} $(TARGET)/packed
 	SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) REDIS_LOCK_PREBUILT=$(TARGET)/packed scripts/package $(TARGET)/packed
 	ls $(TARGET)/packed/*.{deb,rpm,tar.gz}
 	scripts/test-package $(TARGET)/packed --any-glibc

@@ -23,16 +23,19 @@ commit = $(or $(COMMIT_$(1)),$(1))
 # The module of a release, a tag or a commit. tar -m makes the sources newer than what cargo has built from another one.
 # RELEASES stays relative, because make cannot handle a space in the name of a target.
 RELEASES := $(TARGET)/releases
+# In a `build.build-dir` that it shared with the checkout, a release's module would overwrite today's.
+BUILD_RELEASE = CARGO_PROFILE_DEV_DEBUG=false CARGO_BUILD_BUILD_DIR=$(RELEASES) \
+  cargo build --locked --manifest-path "$$source/Cargo.toml" --target-dir $(RELEASES)
 $(RELEASES)/%/$(LIBRARY):
 	source=$$(mktemp -d) && git archive $(call commit,$*) | tar -xm -C "$$source" && \
-	  CARGO_PROFILE_DEV_DEBUG=false cargo build --locked --manifest-path "$$source/Cargo.toml" --target-dir $(RELEASES) && \
+	  $(BUILD_RELEASE) && \
 	  rm -r "$$source"
 	mkdir -p $(@D) && mv $(RELEASES)/debug/$(subst lock,*,$(LIBRARY)) $(@D)
 
 # The redis-lock command of a release.
 $(RELEASES)/%-command:
 	source=$$(mktemp -d) && git archive $(call commit,$*) | tar -xm -C "$$source" && \
-	  CARGO_PROFILE_DEV_DEBUG=false cargo build --locked --manifest-path "$$source/Cargo.toml" --target-dir $(RELEASES) -p redis-lock-cli --bin redis-lock && \
+	  $(BUILD_RELEASE) -p redis-lock-cli --bin redis-lock && \
 	  rm -r "$$source"
 	mv $(RELEASES)/debug/redis-lock $@
 
@@ -47,7 +50,8 @@ $(RELEASES)/%-source:
 $(RELEASES)/0.1.4.deb: | $(RELEASES)/0.1.4-source
 	scripts/install-deps --package
 	ln -sfn "$(abspath .tools)" $|/.tools
-	SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) CARGO_TARGET_DIR=target $|/scripts/package $|/dist
+	SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) CARGO_TARGET_DIR=target CARGO_BUILD_BUILD_DIR='{workspace-root}/target' \
+	  $|/scripts/package $|/dist
 	mv $|/dist/*.deb $@
 
 # A quorum is upgraded from the first release. A primary and its replica are from each, unless BEFORE=v1.2.3 names one.
@@ -69,7 +73,7 @@ test-upgrade-quick: servers $(RELEASES)/$(LAST)/$(LIBRARY) ## Upgrade a primary 
 RELEASE ?= $(LAST)
 test-clients-released: RELEASED := $(RELEASES)/$(RELEASE)-source
 test-clients-released: OLD_MODULE ?= $(abspath $(RELEASES))/$(RELEASE)/$(LIBRARY)
-test-clients-released: export REDIS_LOCK_MODULE ?= $(abspath $(TARGET)/release/$(LIBRARY))
+test-clients-released: export REDIS_LOCK_MODULE ?= $(RELEASE_MODULE)
 test-clients-released: servers build $(RELEASES)/$(RELEASE)/$(LIBRARY) $(RELEASES)/$(RELEASE)-source ## Run the client packages on the last release's module, and the reverse
 	scripts/install-deps --clients
 	REDIS_LOCK_MODULE="$(OLD_MODULE)" python3 clients/conformance/run.py $(PACKAGES) --skip tests installs $(if $(BUILT),build) \
