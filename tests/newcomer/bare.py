@@ -10,6 +10,8 @@ from pathlib import Path
 SUITE = "trixie"
 USER = "newcomer"
 CHECKOUT = f"/home/{USER}/My projects/redis-lock (1)"
+# Cargo's `build.build-dir`. With the test programs there, no test can find a module by its own path.
+BUILD_DIR = f"/home/{USER}/.cache/cargo builds"
 PATH = "/opt/rust/bin:/usr/local/bin:/usr/bin:/bin"
 # Downloads need this machine's host names and certificate authorities.
 SHARED_FILES = ("/etc/hosts", "/usr/local/share/ca-certificates")
@@ -50,6 +52,7 @@ class Machine:
         print(f"$ {line}", flush=True)
         enter = ["chroot", f"--userspec={USER}:{USER}", self.root, "/usr/bin/env", "-i"]
         variables = [f"HOME=/home/{USER}", f"USER={USER}", f"PATH={PATH}"]
+        variables.append(f"CARGO_BUILD_BUILD_DIR={BUILD_DIR}")
         return subprocess.Popen(
             [*enter, f"--chdir={CHECKOUT}", *variables, "bash", "-c", line],
             stdin=subprocess.DEVNULL,

@@ -10,7 +10,7 @@ import shlex
 import sys
 from pathlib import Path
 
-from bare import Machine, finish
+from bare import BUILD_DIR, Machine, finish
 
 TIME_LIMIT = "2h"
 # An administrator's policy that allows every service to start, and records the requests.
@@ -79,6 +79,8 @@ def make_test(machine):
     last_line = machine.shell("make test").splitlines()[-1]
     assert re.match(r"\d+ tests passed on redis-[\d.]+; \d+ left out", last_line), last_line
     assert not (machine.checkout / ".servers").exists(), "make test fetched a server"
+    is_separate = (machine.root / BUILD_DIR[1:] / "debug").exists()
+    assert is_separate, "cargo ignored build.build-dir, which needs Rust 1.91"
 
 
 def main():
