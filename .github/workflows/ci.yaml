@@ -17,6 +17,8 @@ concurrency:
 
 env:
   LONG: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'yes' || '' }}
+  # The Rust whose clippy and rustfmt must pass. It is fixed, so that a new lint cannot stop a release.
+  LINT_RUST: "1.98.1"
 
 jobs:
   list:
@@ -62,6 +64,15 @@ jobs:
         run: |
           docker run --rm --user "$(id -u)" --volume "$PWD:/source" python:3.13-slim-trixie /source/scripts/fetch-servers
           scripts/fetch-servers --strict
+      - if: matrix.stage == 'lint'
+        run: |
+          rustup toolchain install "$LINT_RUST" --profile minimal --component clippy,rustfmt --no-self-update
+          rustup default "$LINT_RUST"
+      # A newcomer installs the current Rust, which the runner may not have yet.
+      - if: matrix.stage == 'test'
+        run: |
+          rustup update stable --no-self-update
+          rustup default stable
       - id: rust
         run: echo "version=$(rustc --version | cut -d ' ' -f 2)" >>"$GITHUB_OUTPUT"
       - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0

@@ -15,7 +15,7 @@ def build():
     """Compiles the checker if a source is newer, and shows that it finds planted faults."""
     sources = [SOURCE, *(SOURCE.parents[1] / "system/faults").rglob("*.rs")]
     if not PROGRAM.exists() or any(it.stat().st_mtime > PROGRAM.stat().st_mtime for it in sources):
-        subprocess.run(["rustc", "--edition=2024", "-Dwarnings", SOURCE, "-o", PROGRAM], check=True)
+        subprocess.run(["rustc", "--edition=2024", SOURCE, "-o", PROGRAM], check=True)
     first = Hold("k", "client0", "fixed", token=5, since=1, until=2)
     second = Hold("k", "client1", "fixed", token=6, since=2.001, until=3)
     for changes, faults in [
