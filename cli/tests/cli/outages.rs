@@ -158,7 +158,7 @@ on_servers! {
             show().envs(login("operator")).fails(69, cause);
         }
         let with_database = format!("{}/3", urls([full.port()]));
-        redis_lock_at(&with_database, "list").envs(login("operator")).fails(69, "max number of clients");
+        redis_lock_at(&with_database, "list").envs(login("operator")).fails(69, "the server closed the connection");
         let all = urls([full.port(), busy.port(), loading.port(), quorum[0].port()]);
         redis_lock_at(&all, "run --quorum -n job:1 -- sh -c").arg("exit 3").envs(login("job")).exits(3);
         for _ in 0..5 {
