@@ -26,8 +26,11 @@ const SLOTS: u16 = 16384;
 
 /// The client may point to any node, because a cluster forwards published messages to all nodes.
 impl Source<ClusterConnection> for Client {
-    async fn reconnect(&self, broken: ClusterConnection) -> RedisResult<ClusterConnection> {
-        Ok(broken)
+    fn reconnect(
+        &self,
+        broken: ClusterConnection,
+    ) -> impl Future<Output = RedisResult<ClusterConnection>> + Send {
+        std::future::ready(Ok(broken))
     }
 
     async fn pubsub(&self) -> RedisResult<PubSub> {
