@@ -390,9 +390,9 @@ async fn pending_events_are_bounded_and_failures_are_logged() -> Outcome {
 struct InMemory(Arc<Mutex<Vec<SpanData>>>);
 
 impl SpanExporter for InMemory {
-    async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
+    fn export(&self, batch: Vec<SpanData>) -> impl Future<Output = OTelSdkResult> + Send {
         self.0.lock().unwrap().extend(batch);
-        Ok(())
+        std::future::ready(Ok(()))
     }
 }
 

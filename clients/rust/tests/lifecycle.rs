@@ -47,8 +47,8 @@ impl ConnectionLike for Replying {
 struct OwnSource;
 
 impl Source<Replying> for OwnSource {
-    async fn reconnect(&self, broken: Replying) -> RedisResult<Replying> {
-        Ok(broken)
+    fn reconnect(&self, broken: Replying) -> impl Future<Output = RedisResult<Replying>> + Send {
+        std::future::ready(Ok(broken))
     }
 
     async fn pubsub(&self) -> RedisResult<PubSub> {

@@ -147,8 +147,8 @@ impl ConnectionLike for Failing {
 }
 
 impl Source<Failing> for Failing {
-    async fn reconnect(&self, broken: Failing) -> RedisResult<Failing> {
-        Ok(broken)
+    fn reconnect(&self, broken: Failing) -> impl Future<Output = RedisResult<Failing>> + Send {
+        std::future::ready(Ok(broken))
     }
 
     async fn pubsub(&self) -> RedisResult<PubSub> {
