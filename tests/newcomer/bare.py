@@ -10,7 +10,7 @@ from pathlib import Path
 SUITE = "trixie"
 USER = "newcomer"
 CHECKOUT = f"/home/{USER}/My projects/redis-lock (1)"
-# Cargo's `build.build-dir`. With the test programs there, no test can find a module by its own path.
+# Cargo's `build.build-dir`. From there, no test can find a module by its own path.
 BUILD_DIR = f"/home/{USER}/.cache/cargo builds"
 PATH = "/opt/rust/bin:/usr/local/bin:/usr/bin:/bin"
 # Downloads need this machine's host names and certificate authorities.
