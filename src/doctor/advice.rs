@@ -167,7 +167,7 @@ fn persistence_advice(facts: &ServerFacts) -> Option<String> {
             facts.quiet_time_remedy()
         )));
     }
-    // Leave it to the operator whether to change how the data is stored. `lock.max-ttl` alone keeps one holder.
+    // Leave it to the operator whether to change how the data is stored. Without replicas, `lock.max-ttl` is enough.
     if facts.append_only == AppendOnly::Off {
         return Some(mark_strict_level_only(&format!(
             "A crash loses recent locks, and {TWO_HOLDERS}. {} It costs a pause after each start. To avoid that \

@@ -26,7 +26,7 @@ const CONTEXT_LINES: usize = 2;
 
 /// The pages and headings that the messages and shipped files of a release cite. Installed programs and copied
 /// configuration files keep citing them, so never remove an entry.
-const CITED_BY_RELEASES: [(&str, &[&str]); 21] = [
+const CITED_BY_RELEASES: [(&str, &[&str]); 22] = [
     ("clients/java/REFERENCE.md", &["Kotlin coroutines"]),
     ("docs/cluster.md", &[]),
     ("docs/compatibility.md", &[]),
@@ -64,6 +64,7 @@ const CITED_BY_RELEASES: [(&str, &[&str]); 21] = [
     ),
     ("docs/reference/cli.md", &[]),
     ("docs/reference/commands.md", &[]),
+    ("docs/reference/guarantees.md", &[]),
     ("docs/reference/compatibility.md", &[]),
 ];
 

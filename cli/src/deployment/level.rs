@@ -5,7 +5,7 @@
 pub(crate) enum Level {
     /// A crash or a failover can give a lock a second holder, but causes no quiet time.
     BestEffort,
-    /// A lock keeps one holder through a crash or a failover.
+    /// Guards against a second holder in a crash or a failover. With replicas, that protection relies on timing.
     Strict,
 }
 

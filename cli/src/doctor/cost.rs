@@ -14,7 +14,7 @@ const UNSAVED: &str = "A restart would undo";
 #[derive(Serialize)]
 pub(super) struct Cost {
     /// Whether a crash could give a lock two holders. `None` means unknown: no fault was found, but some checks were
-    /// skipped or a replica follows another replica.
+    /// skipped or a replica follows another replica. `Some(false)` disregards the rare exceptions with replicas.
     pub(super) two_holders: Option<bool>,
     /// For how long no locks would be granted after a crash, if that is known. Excludes the time that a restart or a
     /// manual step takes.
@@ -55,10 +55,16 @@ impl Cost {
             }
             Some(false) => "each lock keeps one holder",
         };
+        let caveat = if two_holders == Some(false) && has_replica(members) {
+            " That relies on timing, and has rare exceptions: see the manual's guarantees.md."
+        } else {
+            ""
+        };
+        let summary = format!("If {victim} crashes, {holders}.{caveat} {}.", pause.words);
         Self {
             two_holders,
             no_grants_ms: pause.ms,
-            summary: vec![format!("If {victim} crashes, {holders}. {}.", pause.words)],
+            summary: vec![summary],
             is_accepted: false,
         }
     }
@@ -108,6 +114,11 @@ impl Cost {
                 .collect(),
         }
     }
+}
+
+fn has_replica(members: &[Member]) -> bool {
+    let mut infos = members.iter().filter_map(|member| member.info.as_ref());
+    infos.any(|info| !info.is_primary())
 }
 
 /// Whether a single server has no quiet time, and would miss its append-only file if it were started in another folder.

@@ -35,7 +35,7 @@ pub(super) fn examine(coordinator: &mut Member) -> Option<(Vec<Member>, Cost)> {
 
     compare::versions(&mut nodes);
     // Report clock skew, but leave it out of `has_fault`. A quorum node also times each lease on its monotonic clock,
-    // so skew cannot give a lock two holders. It can affect the order of tokens and waiters.
+    // so constant skew cannot give a lock two holders. It can affect the order of tokens and waiters.
     compare::clocks(&mut nodes);
     let why = "This node refuses leases that the other nodes allow.";
     compare::raise(&mut nodes, MAX_TTL, 0, why);

@@ -98,7 +98,7 @@ pub(super) fn judge(members: &mut [Member], replacement: Replacement, level: Lev
     cost.and(restart_loss(members))
 }
 
-/// Checks the settings that rule out a second holder in a failover. Returns `true` if none needs a change.
+/// Checks the settings that guard against a second holder in a failover. Returns `true` if none needs a change.
 fn check_protection(members: &mut [Member], replacement: Replacement) -> bool {
     let mut has_fault = !check_max_ttl(members);
     has_fault |= !check_min_replicas(members, replacement);
@@ -147,8 +147,9 @@ pub(super) fn warn_of_chains(members: &mut [Member]) {
             let followed = member.info.as_ref().and_then(Info::primary);
             let followed = followed.map_or_else(String::new, |address| format!(", {address}"));
             member.report.warnings.push(format!(
-                "This replica follows another replica{followed}. The settings rule out a second holder only if every \
-                 replica follows the primary directly. Send REPLICAOF {primary}, and change that line in its file."
+                "This replica follows another replica{followed}. The settings guard against a second holder only if \
+                 every replica follows the primary directly. Send REPLICAOF {primary}, and change that line in its \
+                 file."
             ));
         }
     }

@@ -75,7 +75,7 @@ on_servers! {
         await_replicas(&primary, 2);
         wait_until("the promise", || {
             let output = redis_lock(&primary, "doctor").output().unwrap();
-            String::from_utf8_lossy(&output.stdout).contains("keeps one holder")
+            String::from_utf8_lossy(&output.stdout).contains("keeps one holder. That relies on timing")
         });
         last.call(format!("REPLICAOF 127.0.0.1 {}", replica.port()));
         await_replicas(&primary, 1);

@@ -19,10 +19,10 @@ const CONFIRMATION_MS: i64 = 500;
 /// holder's connection and the lease's deadline. If `lags` is true, the replicas receive nothing but keep sending
 /// acknowledgements.
 ///
-/// A primary counts its healthy replicas once a second. If it counts right after resuming, it finds none, and refuses
-/// writes until the next count. The watchdog cannot wait that long to renew, so it must disconnect the holder before
-/// the lease ends. In that case this function checks the disconnect and starts over, with a different delay so that the
-/// count falls at a different moment.
+/// A primary counts its healthy replicas once in `hz` turns of its cron. If it counts right after resuming, it finds
+/// none, and refuses writes until the next count. The watchdog cannot wait that long to renew, so it must disconnect
+/// the holder before the lease ends. In that case this function checks the disconnect and starts over, with a different
+/// delay so that the count falls at a different moment.
 fn freeze(flavour: Flavour, lags: bool) -> (Servers<2>, Raw, i64) {
     let attempt = |delay| {
         let servers = Servers::<2>::start(|| build(flavour, LONG));
