@@ -14,7 +14,9 @@ SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 # Always the whole workspace, because another set of packages has other features and compiles the dependencies again.
 BUILD_TESTS := cargo build --locked --workspace --lib --bins --tests
 # Where cargo puts the modules and the command. Unlike TARGET, this follows cargo's configuration, and can have spaces.
-ARTIFACTS = $(shell scripts/target-dir)
+# Before 4.4, make does not export the variables of its command line to $(shell).
+ARTIFACTS = $(shell $(foreach name,$(filter PATH CARGO_% RUSTUP_%,$(.VARIABLES)),$(call assignment,$(name))) scripts/target-dir)
+assignment = $(if $(filter command line,$(origin $(1))),$(1)='$(subst ','\'',$($(1)))')
 DEBUG_MODULE = $(ARTIFACTS)/debug/$(LIBRARY)
 RELEASE_MODULE = $(ARTIFACTS)/release/$(LIBRARY)
 # ON="redis-7.2 valkey-9.1" or ON=/path/to/server replaces the servers that a target tests.

@@ -28,6 +28,7 @@ lint-package: ## Lint the files under packaging/ and .github/
 
 test-scripts: ## Test the checks and advice of make run and make test on mocked systems
 	python3 tests/newcomer/test_scripts.py
+	python3 tests/newcomer/test_paths.py
 
 test-gate: export REDIS_LOCK_MODULE ?= $(DEBUG_MODULE)
 test-gate: servers build-tests $(TARGET)/runbooks/redis ## Test the gate's sample, and its rules for repeats with planted failures

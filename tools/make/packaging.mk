@@ -8,7 +8,7 @@ package-clients: ## Pack the Python, Node.js, Java and Rust packages in dist/
 
 # A wheel's name has an underscore.
 checksums: ## Write dist/SHA256SUMS
-	cd dist && $(SHA256SUM) redis?lock* >SHA256SUMS
+	cd ./dist && $(SHA256SUM) redis?lock* >SHA256SUMS
 
 sbom: ## Generate a CycloneDX SBOM in dist/
 	[ -x .tools/bin/cargo-cyclonedx ] || \
@@ -20,7 +20,7 @@ sbom: ## Generate a CycloneDX SBOM in dist/
 
 test-package: ## Check the packages in dist/
 	scripts/install-deps --test-package
-	cd dist && $(SHA256SUM) --check SHA256SUMS
+	cd ./dist && $(SHA256SUM) --check SHA256SUMS
 	scripts/test-package dist
 
 # The packages hold debug builds, so they stay out of dist/.
