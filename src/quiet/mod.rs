@@ -136,6 +136,7 @@ impl Locks {
     pub(crate) fn update_replica_dependence(&mut self, ctx: Context<'_>) {
         self.quiet.needed_replicas = settings::needed_replicas(ctx);
         let replicas = if self.quiet.needed_replicas > 0 {
+            self.quiet.lag_limit_ms = settings::lag_limit_ms(ctx);
             ReplicaDependence::Needed
         } else if self.engine.max_ttl.millis() > 0 && ctx.has_replicas() {
             ReplicaDependence::Unneeded

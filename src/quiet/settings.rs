@@ -20,11 +20,9 @@ const NUMBERS: [&str; 3] = [MAX_LAG, NODE_TIMEOUT, REPLICAS_TO_WRITE];
 /// Computes how long to pause grants after a restart or failover, for leases of up to `longest_ms`.
 ///
 /// The pause is `longest_ms` plus the time for which the old primary may keep granting. With `min-replicas-to-write`,
-/// that time is `min-replicas-max-lag` plus two seconds, since the server counts lag in whole seconds and checks it
-/// once a second. In a cluster, `cluster-node-timeout` is used instead if it is longer.
+/// that time is [`lag_limit_ms`]. In a cluster, `cluster-node-timeout` is used instead if it is longer.
 pub(super) fn failover_timing(ctx: Context<'_>, longest_ms: u64) -> EarliestGrantSettings {
-    let lag = numeric_setting_or_estimate(ctx, MAX_LAG, DEFAULT_LAG_S).saturating_add(2);
-    let lag_ms = lag.saturating_mul(1_000);
+    let lag_ms = lag_limit_ms(ctx);
     let others_grant_ms = if ctx.is_in_cluster() {
         lag_ms.max(numeric_setting_or_estimate(
             ctx,
@@ -39,6 +37,14 @@ pub(super) fn failover_timing(ctx: Context<'_>, longest_ms: u64) -> EarliestGran
         max_replica_lag_ms: lag_ms,
         needed_replicas: needed_replicas(ctx),
     }
+}
+
+/// How long a primary may count a silent replica: `min-replicas-max-lag` plus two seconds, since the server measures lag
+/// in whole seconds and normally checks it once a second. A busy server checks less often, so the module enforces this
+/// limit too.
+pub(super) fn lag_limit_ms(ctx: Context<'_>) -> u64 {
+    let lag = numeric_setting_or_estimate(ctx, MAX_LAG, DEFAULT_LAG_S).saturating_add(2);
+    lag.saturating_mul(1_000)
 }
 
 /// The value of `min-replicas-to-write`, or 0 if `min-replicas-max-lag 0` has disabled that check.

@@ -33,6 +33,8 @@ pub(crate) struct QuietTimes {
     pub(crate) report: QuietReport,
     /// The value of `min-replicas-to-write`, or 0 if it is not in effect.
     pub(super) needed_replicas: u64,
+    /// How long a silent replica may count towards `needed_replicas`. Current only while that is above 0.
+    pub(super) lag_limit_ms: u64,
     pub(crate) replica_dependence: ReplicaDependence,
 }
 

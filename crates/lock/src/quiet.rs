@@ -16,8 +16,8 @@ use std::mem;
 /// longer.
 pub(crate) const STALL_US: u64 = 2_000_000;
 
-/// How long grants are paused after a stall, so that the server can notice if its replicas have left. The server checks
-/// its replicas once a second, but can be slow just after a live migration of its virtual machine.
+/// How long grants are paused after a stall, so that the server can notice if its replicas have left. The server
+/// normally checks its replicas once a second, but can be slow just after a live migration of its virtual machine.
 const STALL_RECOVERY_MS: u64 = 5_000;
 
 /// Why a primary that lost contact with its replicas must not grant locks.

@@ -3,9 +3,10 @@
 //! A primary goes on counting a replica that has left without disconnecting. Until it notices, that replica can give
 //! another primary the majority to renew a lease, and neither primary learns of the other.
 //!
-//! No assumption here excuses a primary that has stalled, and has not heard from its replicas since.
+//! No assumption here excuses a primary that has stalled, and has not heard from its replicas since, nor a busy
+//! primary that counts replicas for more than a turn beyond `LAG`.
 
-use super::{LAG, World};
+use super::{CRON, LAG, World};
 
 /// For how long a primary may count a replica after the last acknowledgement that the replica really sent. A delayed
 /// acknowledgement can end a doubt for 2 seconds, and then counts for `LAG`.
@@ -32,6 +33,14 @@ impl World {
             && (0..self.layout.servers).any(|other| other != at && self.renews(other))
     }
 
+    /// Whether the quiet time of primary `at` runs on, although its replicas have gone back to another primary.
+    ///
+    /// Assumption: no replica returns to `at` before it has noticed the loss. A replica that moves back and forth
+    /// unnoticed prolongs the overlap beyond what the quiet time allows for.
+    pub(super) fn is_counting_down_beside_another_primary(&self, at: usize) -> bool {
+        self.is_quiet(at) && self.is_outdated_beside_another_primary(at)
+    }
+
     /// Whether primary `at` would lack its majority without the replicas that had left it by the time `left_by`.
     fn depends_on_departed_replicas(&self, at: usize, left_by: u64) -> bool {
         let primary = &self.servers[at];
@@ -43,8 +52,11 @@ impl World {
         };
         let is_counted = |index: usize| primary.acks[index].is_some_and(|ack| self.is_good(ack));
         let others = (0..self.layout.servers).filter(|at| is_counted(*at) && !has_departed(*at));
+        let acks = primary.acks.iter().flatten();
+        let good_at_last_turn = acks.filter(|ack| self.time - ack.time <= LAG + CRON);
         self.renews(at)
             && primary.heard_since_stall.is_none()
+            && good_at_last_turn.count() >= self.layout.servers / 2
             && others.count() < self.layout.servers / 2
     }
 }
