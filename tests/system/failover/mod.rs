@@ -13,6 +13,7 @@
 //! - `costs`: the documented cost of routine events.
 //! - `freeze`: `WATCHDOG` on a primary that freezes briefly.
 //! - `stall`: a cluster's primary that reads old acknowledgements after a stall.
+//! - `busy`: a primary whose slow commands delay its count of replicas.
 //! - `countdown`: when the countdown of a quiet time begins after a stall.
 //! - `hold_back`: for how long a stale replica is held back.
 //! - `migration`: a cluster moves a replica to another shard.
@@ -23,6 +24,7 @@
 //! These tests do not verify what `docs/reference/guarantees.md` says about how soon Sentinel demotes the old primary, and how
 //! `WAIT` behaved before Redis 7.0.12.
 
+mod busy;
 mod cluster;
 mod copies;
 mod costs;

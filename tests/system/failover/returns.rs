@@ -65,7 +65,7 @@ impl<const REPLICAS: usize> Servers<REPLICAS> {
 
 impl Servers<2> {
     /// Promotes the first replica, and has the second follow it.
-    fn replace(&self) {
+    pub(super) fn replace(&self) {
         let [new, other] = &self.replicas;
         assert_eq!(new.call("REPLICAOF NO ONE"), "OK");
         follow(other, new);
@@ -96,7 +96,7 @@ pub(super) fn accepts_writes(server: &Server) -> bool {
     server.call("DEL nothing").error_code() != Some("NOREPLICAS")
 }
 
-fn follow(replica: &Server, primary: &Server) {
+pub(super) fn follow(replica: &Server, primary: &Server) {
     assert_eq!(
         replica.call(("REPLICAOF", "127.0.0.1", i64::from(primary.port()))),
         "OK"
