@@ -1,6 +1,8 @@
 //! `LOCK.DOCTOR [SETTINGS]`
 
-use crate::doctor::{build_report, reported_settings, starts_after_config_rewrite_entry};
+use crate::doctor::{
+    build_report, replies_before_sync_entry, reported_settings, starts_after_config_rewrite_entry,
+};
 use crate::error::Error;
 use crate::locks::Locks;
 use arguments::{Printable, end};
@@ -33,7 +35,8 @@ impl Command<Locks> for Doctor {
         end(&mut args)?;
         let pairs = reported_settings(ctx, module)
             .into_iter()
-            .chain(starts_after_config_rewrite_entry(ctx, module));
+            .chain(starts_after_config_rewrite_entry(ctx, module))
+            .chain(replies_before_sync_entry(ctx));
         let pairs = pairs.map(|(name, value)| (Reply::Word(name), bulk(value)));
         Ok(Reply::Map(pairs.collect()))
     }

@@ -6,6 +6,8 @@
 //! - It takes a problem's topic from the settings that the line names, so an added sentence must name no other setting.
 //! - It recognises the advice for the strict level by its first words. See [`mark_strict_level_only`].
 
+use crate::quiet::io_threads;
+
 /// Prefix of an informational line, which does not make the server unhealthy. The CLI looks for this prefix.
 pub(crate) const NOTE: &str = "Note: ";
 
@@ -21,6 +23,9 @@ pub(super) struct ServerFacts {
     pub(super) may_evict: bool,
     pub(super) evicted_locks: u64,
     pub(super) append_only: AppendOnly,
+    pub(super) io_threads_reply_before_sync: bool,
+    /// Whether a restart would trust the AOF with `io-threads 1`, and not with a higher value.
+    pub(super) io_threads_decide_aof_trust: bool,
     /// Whether `lock.max-ttl` is set. If so, a server that may have lost locks in a restart or failover stops granting
     /// until those locks have expired.
     pub(super) is_quiet_time_enabled: bool,
@@ -117,6 +122,16 @@ impl ServerFacts {
             "{remedy} Longer leases are then refused, so raise the value if your clients need them."
         )
     }
+
+    /// The sentences that explain why the AOF is not trusted with I/O threads, and how to fix that.
+    fn io_threads_advice(&self) -> String {
+        let votes = if self.is_quorum_node {
+            " So this node pauses its voting after each start."
+        } else {
+            ""
+        };
+        format!("{}{votes} {}", io_threads::CAUSE, io_threads::REMEDY)
+    }
 }
 
 pub(super) fn advice(facts: &ServerFacts) -> Vec<String> {
@@ -186,11 +201,25 @@ fn persistence_advice(facts: &ServerFacts) -> Option<String> {
         .into_iter()
         .filter_map(|(setting, is_missing)| is_missing.then_some(setting))
         .collect();
-    (!missing.is_empty()).then(|| {
+    let mut remedies = Vec::new();
+    if !missing.is_empty() {
+        remedies.push(facts.how_to_apply_settings(&missing));
+    }
+    if facts.io_threads_reply_before_sync {
+        remedies.push(facts.io_threads_advice());
+    }
+    // On a node, `lock.max-ttl` would add a quiet time, and leave the pause in voting that the threads cause.
+    let alternative = if facts.io_threads_reply_before_sync && facts.is_quorum_node {
+        ""
+    } else if missing.is_empty() {
+        " Or set lock.max-ttl, which costs a pause after each start instead."
+    } else {
+        " Or set lock.max-ttl, which costs a pause after each start instead of a disk sync for each write."
+    };
+    (!remedies.is_empty()).then(|| {
         mark_strict_level_only(&format!(
-            "A crash loses recent locks, and {TWO_HOLDERS}. {} Or set lock.max-ttl, which costs a pause \
-             after each start instead of a disk sync for each write.",
-            facts.how_to_apply_settings(&missing)
+            "A crash loses recent locks, and {TWO_HOLDERS}. {}{alternative}",
+            remedies.join(" ")
         ))
     })
 }
@@ -308,6 +337,15 @@ fn notes(facts: &ServerFacts) -> Vec<String> {
              synced, which loses the writes since its stop. The default of 10 prevents that, but leaves a shard without \
              a primary until a server with its writes returns. {}",
             facts.how_to_apply_settings(&["cluster-replica-validity-factor 10"])
+        ));
+    }
+    if facts.is_quiet_time_enabled
+        && facts.io_threads_reply_before_sync
+        && facts.io_threads_decide_aof_trust
+    {
+        lines.push(format!(
+            "{NOTE}Each start begins with a quiet time, since the append-only file is not trusted. {}",
+            facts.io_threads_advice()
         ));
     }
     if facts.evicted_locks > 0 {

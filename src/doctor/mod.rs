@@ -17,6 +17,7 @@ pub(crate) use advice::NOTE;
 pub(crate) use clock::SystemClocks;
 
 use super::locks::Locks;
+use super::quiet::io_threads;
 use super::{neighbours, outage};
 use advice::{AppendOnly, ServerFacts, ServerSettings};
 use module_api::Context;
@@ -58,6 +59,10 @@ pub(crate) fn build_report(ctx: Context<'_>, locks: &Locks) -> Vec<String> {
     let startup = StartupConfig::read(ctx);
     let mut running = reported_settings(ctx, locks);
     running.extend(read_settings(ctx, &UNCOMPARED));
+    // Only `io-threads 1` protects locks. Advice to save a higher value would undo the operator's fix in the file.
+    if facts.io_threads_decide_aof_trust && !facts.io_threads_reply_before_sync {
+        running.extend(read_settings(ctx, &["io-threads"]));
+    }
     lines.extend(loading::unconfigured_module_notes(ctx, &startup));
     lines.extend(restart::unsaved_setting_warnings(
         &startup,
@@ -109,6 +114,12 @@ pub(crate) fn starts_after_config_rewrite_entry(
     Some(("starts-after-rewrite", answer.to_owned()))
 }
 
+/// The `replies-before-sync` entry of `LOCK.DOCTOR SETTINGS`, which is present only if I/O threads can reply before a
+/// write is on disk. The CLI reads the entry's name.
+pub(crate) fn replies_before_sync_entry(ctx: Context<'_>) -> Option<(&'static str, String)> {
+    io_threads::reply_before_sync(ctx).then(|| ("replies-before-sync", "yes".to_owned()))
+}
+
 fn gather_facts(ctx: Context<'_>, locks: &Locks) -> ServerFacts {
     let number = |section, field| ctx.info(section, field)?.parse::<u64>().ok();
     let is_set = |section, field| number(section, field) > Some(0);
@@ -127,6 +138,8 @@ fn gather_facts(ctx: Context<'_>, locks: &Locks) -> ServerFacts {
         } else {
             AppendOnly::On
         },
+        io_threads_reply_before_sync: io_threads::reply_before_sync(ctx),
+        io_threads_decide_aof_trust: io_threads::decide_aof_trust(ctx),
         is_quiet_time_enabled: locks.engine.max_ttl.millis() > 0,
         is_quorum_node: locks.is_quorum_node(),
         is_replica: ctx.is_replica(),

@@ -11,10 +11,11 @@ use std::path::Path;
 const REWRITE_BREAKS_START: &str = "Note: CONFIG REWRITE would keep this server from starting";
 
 /// The settings that [`unsaved_setting_warnings`] compares with the startup configuration, each with its default value.
-const PROTECTIONS: [(&str, &str); 11] = [
+const PROTECTIONS: [(&str, &str); 12] = [
     ("appendonly", "no"),
     ("appendfsync", "everysec"),
     ("no-appendfsync-on-rewrite", "no"),
+    ("io-threads", "1"),
     ("maxmemory-policy", "noeviction"),
     ("min-replicas-to-write", "0"),
     ("min-replicas-max-lag", "10"),

@@ -1,8 +1,9 @@
 //! The files that a server keeps next to its append-only file (AOF), so that after a restart it knows whether the AOF
 //! has every lock.
 
+use super::io_threads;
 use super::settings::syncs_every_write;
-use super::state::AofContents;
+use super::state::{AofContents, AofSync};
 use crate::clock::clocks;
 use crate::locks::Locks;
 use crate::marker::{MarkerFile, path_beside_aof};
@@ -24,8 +25,8 @@ impl Locks {
         self.engine
             .token_generator
             .raise_vote_floor(highest.unwrap_or(0));
-        quiet.is_aof_durable = syncs_every_write(ctx);
-        quiet.startup_aof = quiet.is_aof_durable.then_some(AofContents {
+        quiet.aof_sync = read_aof_sync(ctx);
+        quiet.startup_aof = quiet.aof_sync.is_durable().then_some(AofContents {
             has_all_locks: !quiet.locks_marker.is_on_disk()
                 && trusts_own_aof(quiet.needed_replicas, ctx.is_in_cluster()),
             has_all_votes: !quiet.votes_marker.is_on_disk() && highest.is_some(),
@@ -33,10 +34,10 @@ impl Locks {
     }
 
     /// Writes the marker files that flag the AOF as incomplete, if it may lack locks. An AOF that is disabled or not
-    /// synced on every write is flagged too, since the server may restart with settings under which it would trust that
-    /// file.
+    /// synced before every reply is flagged too, since the server may restart with settings under which it would trust
+    /// that file.
     pub(crate) fn write_markers_if_aof_untrusted(&mut self, ctx: Context<'_>) {
-        self.quiet.is_aof_durable = syncs_every_write(ctx);
+        self.quiet.aof_sync = read_aof_sync(ctx);
         self.write_missing_markers(ctx);
     }
 
@@ -50,7 +51,7 @@ impl Locks {
     }
 
     fn write_missing_markers(&mut self, ctx: Context<'_>) {
-        let is_durable = self.quiet.is_aof_durable;
+        let is_durable = self.quiet.aof_sync.is_durable();
         for (marker, quiet) in self.markers() {
             let has_file = is_durable || ctx.has_aof() || marker.has_aof_folder();
             if has_file && aof_may_lack_locks(ctx, is_durable, quiet) {
@@ -61,7 +62,7 @@ impl Locks {
 
     /// Removes the marker files that flag the AOF as incomplete, once the AOF has every lock.
     pub(crate) fn remove_unneeded_markers(&mut self, ctx: Context<'_>) {
-        let is_durable = self.quiet.is_aof_durable;
+        let is_durable = self.quiet.aof_sync.is_durable();
         for (marker, quiet) in self.markers() {
             if marker.is_on_disk()
                 && !aof_may_lack_locks(ctx, is_durable, quiet)
@@ -82,8 +83,11 @@ impl Locks {
 
     /// Saves an upper bound on the tokens that this node has voted for, if the AOF is synced on every write. Must be
     /// called before the reply to a vote is sent.
+    ///
+    /// The bound is also saved if I/O threads keep the AOF from being trusted, since the pause in voting does not
+    /// protect a token from a coordinator whose clock is far ahead.
     pub(crate) fn store_token_ceiling(&mut self, ctx: Context<'_>) {
-        if self.quiet.is_aof_durable {
+        if self.quiet.aof_sync != AofSync::NotAlways {
             let highest = self.engine.token_generator.highest_voted();
             self.quiet.token_ceiling.raise_above(ctx, highest);
         }
@@ -94,6 +98,16 @@ impl Locks {
             (&mut self.quiet.locks_marker, self.engine.quiet),
             (&mut self.quiet.votes_marker, self.quiet.vote_pause),
         ]
+    }
+}
+
+fn read_aof_sync(ctx: Context<'_>) -> AofSync {
+    if !syncs_every_write(ctx) {
+        AofSync::NotAlways
+    } else if io_threads::reply_before_sync(ctx) {
+        AofSync::MaybeAfterReply
+    } else {
+        AofSync::BeforeReply
     }
 }
 

@@ -3,8 +3,8 @@
 //!
 //! A restarted server may have lost locks, unless it loads an AOF written with `appendfsync always`. That is judged by
 //! the settings at startup, since later changes say nothing about how the file was written. A [marker](files) file
-//! flags an AOF that cannot be trusted despite those settings, such as one written by a replica or without syncing
-//! every write.
+//! flags an AOF that cannot be trusted despite those settings, such as one written by a replica, without syncing
+//! every write, or with [I/O threads](io_threads) that reply before the sync.
 //!
 //! A promoted replica may lack the last grants, and the old primary may keep granting for a while. A primary that lost
 //! contact with its [replicas] may have been replaced by one of them. A restart also breaks that contact.
@@ -14,6 +14,7 @@
 //! failover, ordinary grants resume sooner if the old primary supplies a [proof] that no lock is missing.
 
 mod files;
+pub(crate) mod io_threads;
 mod proof;
 mod replicas;
 mod report;
@@ -36,6 +37,7 @@ impl Locks {
     /// running for a while by then, so its uptime is passed on as time already waited.
     pub(crate) fn begin_quiet_after_start(&mut self, ctx: Context<'_>) {
         self.read_startup_files(ctx);
+        io_threads::warn_if_aof_untrusted(ctx);
         if proof::is_synced_replica(ctx) {
             self.quiet.failover.on_synced();
         }

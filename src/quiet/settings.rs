@@ -83,8 +83,8 @@ pub(super) fn has_needed_replicas(ctx: Context<'_>) -> bool {
         .is_none_or(|good| good >= numeric_setting_or_estimate(ctx, REPLICAS_TO_WRITE, 1))
 }
 
-/// Whether the settings show that every write is synced to the AOF before its reply, and a restart loads that AOF. With
-/// `preload-file`, a restart loads a backup instead.
+/// Whether the settings show that every write is synced to the AOF, and a restart loads that AOF. With `preload-file`, a
+/// restart loads a backup instead.
 pub(super) fn syncs_every_write(ctx: Context<'_>) -> bool {
     setting_equals(ctx, "appendonly", "yes")
         && setting_equals(ctx, "appendfsync", "always")

@@ -18,8 +18,7 @@ pub(crate) struct QuietTimes {
     pub(super) startup_aof: Option<AofContents>,
     /// Whether startup is complete. Set on the first cron tick, which comes after the data is loaded.
     pub(super) is_startup_done: bool,
-    /// Whether the settings show that every write is synced to the AOF before its reply, and that a restart loads it.
-    pub(super) is_aof_durable: bool,
+    pub(super) aof_sync: AofSync,
     /// The marker file that warns the server, at its next start, that the AOF may lack non-quorum locks.
     pub(super) locks_marker: MarkerFile,
     /// The marker file that warns the server, at its next start, that the AOF may lack quorum votes.
@@ -36,6 +35,24 @@ pub(crate) struct QuietTimes {
     /// How long a silent replica may count towards `needed_replicas`. Current only while that is above 0.
     pub(super) lag_limit_ms: u64,
     pub(crate) replica_dependence: ReplicaDependence,
+}
+
+/// When a write is synced to the AOF that a restart loads, according to the settings.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(super) enum AofSync {
+    /// Not every write is synced, or a restart does not load the AOF.
+    #[default]
+    NotAlways,
+    /// Every write is synced, but an I/O thread can send its reply first.
+    MaybeAfterReply,
+    BeforeReply,
+}
+
+impl AofSync {
+    /// Whether the AOF keeps every acknowledged write through a crash.
+    pub(super) fn is_durable(self) -> bool {
+        self == Self::BeforeReply
+    }
 }
 
 /// What the AOF is known to contain at startup. Loading an AOF with all locks ends the pause in granting. Loading one

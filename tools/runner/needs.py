@@ -31,6 +31,8 @@ FEATURES = {
     "filter_client_id": ("redis-7.2", "valkey-7.2"),
     "migrateslots": ("valkey-9.0",),
     "preload_file": ("redis-8.10",),
+    # CONFIG SET can change io-threads.
+    "runtime_io_threads": ("valkey-9.0",),
     "vector_sets": ("redis-8.0",),
 }
 NEEDS = {need for _, unmet in MODES.values() for need in unmet}

@@ -124,6 +124,11 @@ impl Flavour {
         self.at_least("valkey-8.1") && !self.at_least("valkey-9.1.2")
     }
 
+    /// Whether this server's I/O threads can send a reply before its write is in the AOF, despite `appendfsync always`.
+    pub fn io_threads_reply_before_sync(self) -> bool {
+        self.at_least("redis-8.2") || self.at_least("valkey-9.1")
+    }
+
     /// How many milliseconds the server's clock may be ahead of the machine's. Valkey 9.1 samples the wall clock once
     /// per millisecond and extrapolates with the monotonic clock. If it is preempted between the two reads, it runs
     /// ahead until the next sample.

@@ -83,6 +83,16 @@ on_every_server! {
         assert_strict_advice(&server, "A crash may lose recent locks", setting, "Put lock.max-ttl ");
     }
 
+    fn strict_advice_on_io_threads_has_the_words_that_released_clis_know(flavour) needs(own_config) {
+        let server = build(flavour).aof().config("io-threads", "2").start();
+        if flavour.io_threads_reply_before_sync() {
+            assert_strict_advice(&server, "A crash loses recent locks", "lock.max-ttl", "Set io-threads 1 ");
+            assert_eq!(*server.call("LOCK.DOCTOR SETTINGS").field("replies-before-sync"), "yes");
+        } else {
+            line(&server, "Nothing is wrong with this server for locks.");
+        }
+    }
+
     fn strict_advice_on_a_failover_keeps_its_words(flavour) needs(own_config, replicaof) {
         let primary = build(flavour).start();
         let replicas = [build(flavour), build(flavour), without_config(build(flavour))];

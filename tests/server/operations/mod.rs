@@ -5,6 +5,7 @@ mod config;
 mod doctor;
 mod doctor_loading;
 mod io_threads;
+mod io_threads_aof;
 mod lifecycle;
 mod limits;
 mod metrics;
