@@ -247,7 +247,8 @@ impl Member {
         Some(
             self.setting("appendonly")? == "yes"
                 && self.setting("appendfsync")? == "always"
-                && self.setting("no-appendfsync-on-rewrite")? == "no",
+                && self.setting("no-appendfsync-on-rewrite")? == "no"
+                && self.setting("replies-before-sync").is_none(),
         )
     }
 

@@ -9,7 +9,7 @@ use super::options::Options;
 use super::own_lines::{HEADING, STOCK, loads_module};
 use super::plan::Plan;
 use super::settings::{KEEPALIVE, MAX_LAG, MAX_TTL, MIGRATION, MIN_REPLICAS};
-use super::{best_effort, prerequisites};
+use super::{best_effort, io_threads, prerequisites};
 use crate::config::words::quote;
 use crate::config::{Config, Directive, Origin};
 use crate::connect::Address;
@@ -176,6 +176,11 @@ impl Additions<'_> {
         let wanted = kept
             .or(asked)
             .or_else(|| is_needed.then(|| self.of_peers(MAX_TTL).unwrap_or(USUAL_MAX_TTL_MS)))?;
+        let is_needed_for_io_threads =
+            is_needed && !running.is_replicated() && syncs_every_write(config);
+        if is_needed_for_io_threads && kept.is_none_or(|ms| ms == 0) {
+            self.plan.warn(io_threads::WARNING);
+        }
         if wanted == 0 && is_needed {
             let place = config
                 .last(MAX_TTL)
@@ -465,7 +470,9 @@ fn saved_max_ttl(config: &Config, line: Option<&Directive>) -> Option<u64> {
 
 /// Whether a crash or a failover could give a lock two holders unless the server has `max-ttl`.
 fn needs_max_ttl(config: &Config, running: &Running) -> bool {
-    running.is_replicated() || !syncs_every_write(config)
+    running.is_replicated()
+        || !syncs_every_write(config)
+        || io_threads::reply_before_sync(config, running)
 }
 
 /// Describes the effect of setting `min-replicas-to-write` to `needed`.
@@ -478,8 +485,8 @@ pub(super) fn refusal_of_writes(needed: &str) -> String {
     }
 }
 
-/// Whether the module can rely on the append-only file to restore every lock after a crash. That also requires the
-/// `CONFIG` command, with which the module reads these settings.
+/// Whether the module can see that every write is synced to the append-only file. That also requires the `CONFIG`
+/// command, with which the module reads these settings.
 fn syncs_every_write(config: &Config) -> bool {
     config.has("appendonly", "yes")
         && config.has("appendfsync", "always")

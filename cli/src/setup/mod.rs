@@ -12,6 +12,7 @@ mod edit;
 mod held_back;
 mod hook;
 mod instance;
+mod io_threads;
 mod leftovers;
 mod login;
 mod options;

@@ -12,7 +12,7 @@ pub(super) const KEEPALIVE: &str = "tcp-keepalive";
 pub(super) const MAX_LAG: &str = "min-replicas-max-lag";
 
 const PATTERNS: &str = "append* save shutdown-on-* dir dbfilename databases cluster-* masterauth masteruser \
-                        tls-replication min-replicas-* tcp-keepalive lock.max-ttl";
+                        tls-replication io-threads min-replicas-* tcp-keepalive lock.max-ttl";
 
 pub(super) struct Settings {
     /// The reply to `CONFIG GET`.

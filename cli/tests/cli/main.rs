@@ -19,6 +19,7 @@ mod habits;
 #[cfg(target_os = "linux")]
 mod images;
 mod inspecting;
+mod io_threads;
 mod manual;
 mod outages;
 #[cfg(target_os = "linux")]
