@@ -15,3 +15,4 @@ pub(crate) use address::ALWAYS_VERIFIED;
 pub(crate) use node::{Address, Connection, Mode, Node, TIMEOUT, in_parallel};
 pub(crate) use options::{Defaults, Options, VISIBLE_PASSWORD};
 pub(crate) use target::Target;
+pub(crate) use tls::read_pem;

@@ -2,8 +2,10 @@
 
 use crate::failure::{Failure, Result};
 use redis::{ClientTlsConfig, TlsCertificates};
-use std::fs;
+use rustls::pki_types::PrivateKeyDer;
+use rustls::pki_types::pem::PemObject;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 /// Loads the CA certificates, and the client certificate with its key. Returns `None` if none of the three paths is
 /// given.
@@ -15,7 +17,7 @@ pub(super) fn certificates(
     let client_tls = match (cert, key) {
         (Some(cert), Some(key)) => Some(ClientTlsConfig {
             client_cert: read(&cert, "CERTIFICATE")?,
-            client_key: read(&key, "PRIVATE KEY")?,
+            client_key: read_key(&key)?,
         }),
         (None, None) if cacert.is_none() => return Ok(None),
         (None, None) => None,
@@ -27,11 +29,32 @@ pub(super) fn certificates(
     }))
 }
 
+/// Reads a PEM file without its byte-order marks, which OpenSSL skips and `rustls` does not. Concatenated files can have
+/// one before each block.
+pub(crate) fn read_pem(path: &Path) -> io::Result<Vec<u8>> {
+    let bytes = fs::read(path)?;
+    let lines = bytes.split_inclusive(|byte| *byte == b'\n');
+    let lines = lines.flat_map(|line| line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line));
+    Ok(lines.copied().collect())
+}
+
+fn read_key(path: &Path) -> Result<Vec<u8>> {
+    let bytes = read(path, "PRIVATE KEY")?;
+    // The word is in the label of a PKCS #8 key, and in a header of an older one.
+    if PrivateKeyDer::from_pem_slice(&bytes).is_err()
+        && String::from_utf8_lossy(&bytes).contains("ENCRYPTED")
+    {
+        let cause = "the key has a passphrase, which is not supported";
+        return Err(Failure::usage(cause).context(path.display()));
+    }
+    Ok(bytes)
+}
+
 /// Reads a PEM file and checks that it has a `label` block. Without the check, a file that lacks certificates would be
 /// parsed as an empty list of them.
 fn read(path: &Path, label: &str) -> Result<Vec<u8>> {
     let wrong = |cause: String| Failure::usage(cause).context(path.display());
-    let bytes = fs::read(path).map_err(|error| wrong(error.to_string()))?;
+    let bytes = read_pem(path).map_err(|error| wrong(error.to_string()))?;
     if !String::from_utf8_lossy(&bytes).contains(&format!("{label}-----")) {
         let label = label.to_lowercase();
         return Err(wrong(format!("it has no {label} in PEM format")));

@@ -1,7 +1,7 @@
 //! Connects to a server with the address, TLS files and password in its own configuration.
 
 use crate::config::{Config, users};
-use crate::connect::{Defaults, Options, Target};
+use crate::connect::{Defaults, Options, Target, read_pem};
 use crate::failure::{Failure, Result, status};
 use crate::host::is_own_name;
 use rustls::pki_types::CertificateDer;
@@ -180,7 +180,8 @@ fn bound_hosts(config: &Config) -> Vec<String> {
 /// because a certificate often covers no IP address.
 fn certified_names(config: &Config) -> Vec<String> {
     let names = || -> Option<Vec<String>> {
-        let bytes = CertificateDer::from_pem_file(config.path_of("tls-cert-file")?).ok()?;
+        let pem = read_pem(&config.path_of("tls-cert-file")?).ok()?;
+        let bytes = CertificateDer::from_pem_slice(&pem).ok()?;
         let certificate = EndEntityCert::try_from(&bytes).ok()?;
         let names = certificate
             .valid_dns_names()

@@ -1,9 +1,11 @@
 //! Tests the error messages for common TLS mistakes, and that the advice for a self-signed certificate works.
 
 use crate::support::{Expect, redis_lock_at};
+use std::fs;
 use std::process::Command;
 use tempfile::TempDir;
-use testkit::{Flavour, Server, certify, free_port, on_servers, path};
+use testkit::pem::{encrypt_key, save_with_byte_order_marks};
+use testkit::{Flavour, Server, certify, free_port, module_path, on_servers, path};
 
 const NAMES: &str = "-addext subjectAltName=IP:127.0.0.1";
 const REMEDY: &str = "-addext basicConstraints=critical,CA:FALSE";
@@ -59,6 +61,50 @@ on_servers! {
         server.call(("CONFIG", "SET", "tls-ca-cert-file", path(&dir, "own.crt")));
         server.call("CONFIG SET tls-auth-clients yes");
         at(port, "--cacert own.crt").fails(69, "--cert and --key");
+    }
+
+    fn pem_files_with_byte_order_marks_are_read_and_a_passphrase_is_named(flavour) needs(tls, own_config) {
+        let dir = tempfile::tempdir().unwrap();
+        let (server, port) = self_signed(flavour, &dir, &format!("{NAMES} {REMEDY}"));
+        assert_eq!(server.call(("CONFIG", "SET", "tls-ca-cert-file", path(&dir, "own.crt"))), "OK");
+        assert_eq!(server.call("CONFIG SET tls-auth-clients yes"), "OK");
+        let list = |[ca, cert, key]: [&str; 3]| {
+            let options = format!("list --cacert {ca} --cert {cert} --key {key}");
+            let mut command = redis_lock_at(&format!("rediss://127.0.0.1:{port}"), &options);
+            command.current_dir(&dir);
+            command
+        };
+        certify(dir.path(), "other");
+        save_with_byte_order_marks(dir.path(), "bundle.crt", &["other-ca.crt", "own.crt"]);
+        save_with_byte_order_marks(dir.path(), "marked.crt", &["own.crt"]);
+        save_with_byte_order_marks(dir.path(), "marked.key", &["own.key"]);
+        list(["bundle.crt", "marked.crt", "marked.key"]).succeeds();
+
+        for name in encrypt_key(dir.path(), "own.key") {
+            list(["own.crt", "own.crt", name]).fails(64, &format!("{name}: the key has a passphrase"));
+        }
+        let key = fs::read_to_string(path(&dir, "own.key")).unwrap();
+        fs::write(path(&dir, "labelled.key"), format!("NOT ENCRYPTED\n{key}")).unwrap();
+        list(["own.crt", "own.crt", "labelled.key"]).succeeds();
+    }
+
+    /// The certificate covers no address, so `setup` has to read the name in it.
+    fn setup_logs_in_with_the_servers_pem_files_that_have_byte_order_marks(flavour) needs(tls, own_config) {
+        let dir = tempfile::tempdir().unwrap();
+        let (_, port) = self_signed(flavour, &dir, &format!("-addext subjectAltName=DNS:localhost {REMEDY}"));
+        save_with_byte_order_marks(dir.path(), "own.crt", &["own.crt"]);
+        save_with_byte_order_marks(dir.path(), "own.key", &["own.key"]);
+        let server = Server::build(flavour)
+            .without_follower()
+            .config("tls-port", &port.to_string())
+            .config("tls-cert-file", &path(&dir, "own.crt"))
+            .config("tls-key-file", &path(&dir, "own.key"))
+            .config("tls-ca-cert-file", &path(&dir, "own.crt"))
+            .config("tls-replication", "yes")
+            .start();
+        let mut setup = testkit::cli::command("redis-lock");
+        let plan = setup.args(["setup", "--module"]).args([module_path(), server.dir().join("server.conf")]).succeeds();
+        assert!(plan.starts_with(&format!("localhost:{port} runs with")), "{plan}");
     }
 
     fn run_reports_a_certificate_that_lacks_the_clusters_announced_address(flavour) needs(tls, own_config) {

@@ -1,10 +1,11 @@
 //! A non-blocking TCP or TLS connection to a node.
 
 use mio::net::TcpStream;
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use socket2::SockRef;
+use std::fs;
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, RawFd};
@@ -49,7 +50,7 @@ impl Tls {
         let config = if cert.is_empty() || key.is_empty() {
             config.with_no_client_auth()
         } else {
-            let key = PrivateKeyDer::from_pem_file(key).map_err(|error| in_file(key, &error))?;
+            let key = private_key(key)?;
             config
                 .with_client_auth_cert(certificates(cert)?, key)
                 .map_err(|error| in_file(cert, &error))?
@@ -59,8 +60,29 @@ impl Tls {
 }
 
 fn certificates(path: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
+    let read: Result<_, _> = CertificateDer::pem_slice_iter(&read_pem(path)?).collect();
     read.map_err(|error| in_file(path, &error))
+}
+
+fn private_key(path: &str) -> Result<PrivateKeyDer<'static>, String> {
+    let bytes = read_pem(path)?;
+    PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| {
+        // The word is in the label of a PKCS #8 key, and in a header of an older one.
+        if String::from_utf8_lossy(&bytes).contains("ENCRYPTED") {
+            in_file(path, &"the key has a passphrase, which is not supported")
+        } else {
+            in_file(path, &error)
+        }
+    })
+}
+
+/// Reads a PEM file without its byte-order marks, which OpenSSL skips and `rustls` does not. Concatenated files can have
+/// one before each block.
+fn read_pem(path: &str) -> Result<Vec<u8>, String> {
+    let bytes = fs::read(path).map_err(|error| in_file(path, &pem::Error::Io(error)))?;
+    let lines = bytes.split_inclusive(|byte| *byte == b'\n');
+    let lines = lines.flat_map(|line| line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line));
+    Ok(lines.copied().collect())
 }
 
 fn in_file(path: &str, error: &impl std::fmt::Display) -> String {

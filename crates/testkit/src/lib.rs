@@ -63,6 +63,7 @@ mod macros;
 mod module;
 mod neighbour;
 mod paths;
+pub mod pem;
 mod preload;
 mod process;
 mod proxy;

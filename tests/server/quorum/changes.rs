@@ -8,6 +8,7 @@ use std::fs;
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::time::Duration;
 use tempfile::TempDir;
+use testkit::pem::{encrypt_key, save_with_byte_order_marks};
 use testkit::quorum_locking::{ask, held, take, token, wait_held, wait_held_by_most};
 use testkit::waiters::{LONG, unload_module};
 use testkit::{
@@ -138,6 +139,28 @@ on_servers! {
         assert!(error().contains("NOQUORUM"));
         install("ours");
         wait_until("a grant", || ask(&host, "o").error_code().is_none());
+    }
+
+    fn coordinator_reads_pem_files_with_byte_order_marks(flavour) needs(tls, plaintext) {
+        let dir = tempfile::tempdir().unwrap();
+        let (_node, port) = node_with_tls(flavour, &dir);
+        certify(dir.path(), "theirs");
+        save_with_byte_order_marks(dir.path(), "ours-ca.crt", &["theirs-ca.crt", "ours-ca.crt"]);
+        save_with_byte_order_marks(dir.path(), "client.crt", &["ours.crt"]);
+        save_with_byte_order_marks(dir.path(), "client.key", &["ours.key"]);
+        let host = coordinator_with_tls(flavour, &format!("127.0.0.1:{port}"), &dir, "client");
+        take(&host, "o");
+    }
+
+    fn coordinator_names_a_key_with_a_passphrase(flavour) needs(tls, plaintext) {
+        let dir = tempfile::tempdir().unwrap();
+        let (_node, port) = node_with_tls(flavour, &dir);
+        let host = coordinator_with_tls(flavour, &format!("127.0.0.1:{port}"), &dir, "ours");
+        for name in encrypt_key(dir.path(), "ours.key") {
+            set(&host, "quorum.tls-key-file", &path(&dir, name));
+            let error = format!("{:?}", ask(&host, "o"));
+            assert!(error.contains(&format!("{name}: the key has a passphrase")), "{error}");
+        }
     }
 
     /// Connecting succeeds even if the TLS handshake and login together exceed `quorum.node-timeout`, as with a 60 ms
