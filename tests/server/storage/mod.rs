@@ -1,5 +1,6 @@
 //! What is stored and replicated.
 
+mod crash_remedies;
 mod effects;
 mod foreign_keys;
 mod full_server;
