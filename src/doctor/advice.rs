@@ -130,7 +130,16 @@ impl ServerFacts {
         } else {
             ""
         };
-        format!("{}{votes} {}", io_threads::CAUSE, io_threads::REMEDY)
+        let last_pause = if self.is_quorum_node || self.is_quiet_time_enabled {
+            " That start has the pause one last time."
+        } else {
+            ""
+        };
+        format!(
+            "{}{votes} {}{last_pause}",
+            io_threads::CAUSE,
+            io_threads::REMEDY
+        )
     }
 }
 

@@ -167,20 +167,22 @@ impl Additions<'_> {
             .max_ttl
             .and_then(|time| u64::try_from(time.as_millis()).ok());
         let in_force = running.settings.number(MAX_TTL).filter(|ms| *ms > 0);
-        let is_needed = needs_max_ttl(config, running);
         let saved = saved_max_ttl(config, line);
         let kept = saved.or(in_force);
+        let mut is_needed = needs_max_ttl(config, running);
+        let is_due_to_io_threads =
+            is_needed && !running.is_replicated() && syncs_every_write(config);
+        if is_due_to_io_threads && kept.is_none_or(|ms| ms == 0) {
+            self.plan.warn(io_threads::WARNING);
+            // On a quorum's node, `max-ttl` would silence the doctor, add a quiet time, and leave the pause in voting.
+            is_needed = matches!(running.info.field("lock_votes"), "" | "0");
+        }
         if let Some((asked, kept)) = asked.zip(kept).filter(|(asked, kept)| asked != kept) {
             self.plan.warn(format!("The server keeps its max-ttl of {kept}. To have {asked}, change that value yourself."));
         }
         let wanted = kept
             .or(asked)
             .or_else(|| is_needed.then(|| self.of_peers(MAX_TTL).unwrap_or(USUAL_MAX_TTL_MS)))?;
-        let is_needed_for_io_threads =
-            is_needed && !running.is_replicated() && syncs_every_write(config);
-        if is_needed_for_io_threads && kept.is_none_or(|ms| ms == 0) {
-            self.plan.warn(io_threads::WARNING);
-        }
         if wanted == 0 && is_needed {
             let place = config
                 .last(MAX_TTL)

@@ -9,9 +9,10 @@ use crate::deployment::Info;
 const IO_THREADS: &str = "io-threads";
 
 pub(super) const WARNING: &str = "With io-threads above 1, this server version can reply before a write is on disk, \
-                                  even with appendfsync always. So it needs max-ttl. To do without that limit, and on a \
-                                  node of a quorum, set io-threads 1 instead, restart as the manual's upgrade.md \
-                                  describes, and run this command again.";
+                                  even with appendfsync always. A single server then needs max-ttl, and a quorum's \
+                                  node pauses its voting after each start. To avoid both, change each io-threads in \
+                                  the configuration files and on the command line to 1, restart as the manual's \
+                                  upgrade.md describes, and run this command again.";
 
 /// Whether the server may have such threads after its next start.
 pub(super) fn reply_before_sync(config: &Config, running: &Running) -> bool {

@@ -74,6 +74,14 @@ on_servers! {
         assert_plans_max_ttl(&server, false);
     }
 
+    fn setup_warns_a_quorum_node_of_io_threads_and_plans_no_max_ttl(flavour) needs(own_config) {
+        let node = build(flavour).config("io-threads", "2").start().into_new_node();
+        assert!(node.call("LOCK.NODE VOTE v o 1000 5 7").as_int() > 0);
+        let plan = setup(&node, "", 0);
+        assert_eq!(plan.contains(CAUSE), flavour.io_threads_reply_before_sync(), "{plan}");
+        assert!(!plan.contains("max-ttl 60000"), "{plan}");
+    }
+
     fn setup_names_io_threads_when_it_refuses_max_ttl_0(flavour) needs(own_config) {
         let is_affected = flavour.io_threads_reply_before_sync();
         let server = build(flavour).config("io-threads", "2").config("lock.max-ttl", "0").start();

@@ -136,8 +136,11 @@ on_every_server! {
         let token = server.call(("LOCK.ACQUIRE", "held", "a", LONG)).as_int();
         append_to_file(&server, "io-threads 1\n");
         assert!(!says(&server, "would undo"), "{:?}", lines(&server));
+        assert_eq!(says(&server, "one last time"), flavour.io_threads_reply_before_sync());
 
-        let server = server.restart().into_new_node();
+        let server = server.restart();
+        assert_eq!(server.info_number("lock", "lock_quiet_ms") > 0, flavour.io_threads_reply_before_sync());
+        let server = server.into_new_node();
         assert_eq!(advice(&server), [HEALTHY]);
         assert!(!says(&server, "io-threads"), "{:?}", lines(&server));
         let server = server.kill().start();
