@@ -116,11 +116,16 @@ impl ServerBuilder {
         self
     }
 
-    /// Enables an append-only file that is synced before each reply and has no RDB preamble.
+    /// Enables an append-only file that is synced on every write and has no RDB preamble.
     pub fn aof(self) -> Self {
         self.config("appendonly", "yes")
             .config("appendfsync", "always")
             .config("aof-use-rdb-preamble", "no")
+    }
+
+    /// Like [`Self::aof`], but with one I/O thread in every mode, so that all server versions trust the file.
+    pub fn trusted_aof(self) -> Self {
+        self.aof().config("io-threads", "1")
     }
 
     /// Makes the allocator overwrite freed memory, to expose use-after-free bugs.

@@ -136,7 +136,7 @@ on_every_server! {
     }
 
     fn restarted_node_drops_stale_lock_and_gets_current_one_on_renewal(flavour) {
-        let mut quorum = Quorum::start(flavour, 3);
+        let mut quorum = Quorum::start_all([(); 3].map(|()| Server::build(flavour).trusted_aof()));
         let addresses = quorum.addresses();
         let first = take(&quorum[0], "o");
         wait_held(&quorum, "o", first);
@@ -562,7 +562,7 @@ on_every_server! {
     }
 
     fn nodes_restarted_without_appendfsync_always_do_not_count_towards_majority(flavour) {
-        let mut quorum = Quorum::start(flavour, 5);
+        let mut quorum = Quorum::start_all([(); 5].map(|()| Server::build(flavour).trusted_aof()));
         let addresses = quorum.addresses();
         let first = take(&quorum[0], "o");
         wait_held(&quorum, "o", first);

@@ -10,8 +10,8 @@ use std::ops::RangeInclusive;
 use testkit::sharing::{deadline_of, holders, members};
 use testkit::waiters::{LONG, wait_in};
 use testkit::{
-    Flavour, Reply, Server, Words, module_path, on_every_server, unix_micros, unix_millis,
-    wait_for, wait_until,
+    Flavour, Reply, Server, ServerBuilder, Words, module_path, on_every_server, unix_micros,
+    unix_millis, wait_for, wait_until,
 };
 
 /// Longer than [`LONG`], so that tests can tell which lease is in effect.
@@ -19,7 +19,11 @@ const LONGER: i64 = 4 * LONG;
 
 /// Starts a node that has a synced append-only file and is ready to vote at once.
 fn node(flavour: Flavour) -> Server {
-    let node = Server::build(flavour).aof().start().into_new_node();
+    start_node(Server::build(flavour).aof())
+}
+
+fn start_node(builder: ServerBuilder) -> Server {
+    let node = builder.start().into_new_node();
     assert_eq!(node.call("CONFIG SET lock.quorum-max-ttl 1000000000"), "OK");
     node
 }
@@ -737,7 +741,7 @@ on_every_server! {
     }
 
     fn tokens_keep_rising_after_a_node_restarts_and_releases_a_lock_loaded_from_disk(flavour) {
-        let node = node(flavour);
+        let node = start_node(Server::build(flavour).trusted_aof());
         let ahead = unix_micros() + 3_600_000_000;
         assert_eq!(vote(&node, "o", LONG, ahead, 7, ""), ahead);
         let node = restart_without_ceiling(node);
@@ -746,7 +750,7 @@ on_every_server! {
     }
 
     fn node_crashed_with_appendfsync_always_keeps_votes_and_votes_at_once(flavour) {
-        let node = node(flavour);
+        let node = start_node(Server::build(flavour).trusted_aof());
         let token = vote(&node, "o", LONG, proposal(), 7, "").as_int();
         assert_eq!(settle(&node, "o", 7, token, token + 10, ""), token + 10);
         node.call("LOCK.NODE VOTE shared a 50000 5 8 SHARED");
@@ -776,7 +780,7 @@ on_every_server! {
             ("appendfsync", "no", Some("NOVOTE")),
             ("appendonly", "no", Some("NOVOTE")),
         ] {
-            let node = Server::build(flavour).aof().config(name, value).start();
+            let node = Server::build(flavour).trusted_aof().config(name, value).start();
             assert_eq!(vote(&node, "o", 1, 5, 4, "").error_code(), Some("NOVOTE"), "a new node with {name} {value}");
             let node = node.into_new_node();
             assert!(node.call("LOCK.NODE VOTE other o 50000 5 6").as_int() > 0);

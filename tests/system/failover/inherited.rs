@@ -6,7 +6,7 @@ use testkit::{Flavour, Server, on_every_server, wait_until};
 
 /// Starts a server with `appendfsync always` that is ready to grant locks.
 fn start(flavour: Flavour, max_ttl: i64) -> Server {
-    let server = Server::build(flavour).without_follower().aof();
+    let server = Server::build(flavour).without_follower().trusted_aof();
     server
         .config("lock.max-ttl", &max_ttl.to_string())
         .start()

@@ -29,7 +29,7 @@ impl Outage {
         let [shard, spares, voters] = shards::start([3, 3, 2], || {
             Server::build(flavour)
                 .without_coordinator()
-                .aof()
+                .trusted_aof()
                 .config("lock.max-ttl", TTL)
                 .config("min-replicas-to-write", "1")
                 .config("min-replicas-max-lag", "2")

@@ -122,7 +122,7 @@ on_every_server! {
     /// A standalone server grants locks right after a restart if its AOF is known to be complete. Here every write is
     /// synced, so the crash cannot have lost a grant.
     fn restart_with_fully_synced_aof_has_no_quiet_time(flavour) needs(replicaof, plaintext) {
-        let server = Server::build(flavour).aof().config("lock.max-ttl", "100000").start().into_new_node();
+        let server = Server::build(flavour).trusted_aof().config("lock.max-ttl", "100000").start().into_new_node();
         assert!(server.call(("LOCK.ACQUIRE", "k", "a", LONG)).as_int() > 0);
         let server = server.kill().start();
         assert!(server.call("LOCK.ACQUIRE k b 1000").is_nil());

@@ -237,7 +237,7 @@ on_every_server! {
     }
 
     fn replaced_primary_has_quiet_time_after_restart_despite_complete_aof(flavour) needs(replicaof, plaintext) {
-        let servers = Servers::<2>::start(|| build(flavour, LONG).aof());
+        let servers = Servers::<2>::start(|| build(flavour, LONG).trusted_aof());
         servers.cut();
         servers.replace();
         let old = servers.old.kill().start();
