@@ -125,6 +125,7 @@ impl ServerFacts {
 
     /// The sentences that explain why the AOF is not trusted with I/O threads, and how to fix that.
     fn io_threads_advice(&self) -> String {
+        // The CLI looks for "this node pauses its voting".
         let votes = if self.is_quorum_node {
             " So this node pauses its voting after each start."
         } else {

@@ -63,6 +63,10 @@ pub(crate) fn is_loaded_on_command_line(line: &str, module: &OsStr) -> bool {
         && line.contains("on the command line")
 }
 
+pub(crate) fn is_node_with_io_threads(line: &str) -> bool {
+    line.contains("this node pauses its voting")
+}
+
 pub(crate) fn has_role_on_command_line(line: &str) -> bool {
     line.contains("replicaof is set on the command line")
 }

@@ -175,7 +175,7 @@ impl Additions<'_> {
         if is_due_to_io_threads && kept.is_none_or(|ms| ms == 0) {
             self.plan.warn(io_threads::WARNING);
             // On a quorum's node, `max-ttl` would silence the doctor, add a quiet time, and leave the pause in voting.
-            is_needed = matches!(running.info.field("lock_votes"), "" | "0");
+            is_needed = !io_threads::is_quorum_node(running);
         }
         if let Some((asked, kept)) = asked.zip(kept).filter(|(asked, kept)| asked != kept) {
             self.plan.warn(format!("The server keeps its max-ttl of {kept}. To have {asked}, change that value yourself."));

@@ -4,7 +4,8 @@
 
 use super::instance::Running;
 use crate::config::Config;
-use crate::deployment::Info;
+use crate::deployment::{Info, Server, wording};
+use crate::reply::{items, text};
 
 const IO_THREADS: &str = "io-threads";
 
@@ -23,6 +24,19 @@ pub(super) fn reply_before_sync(config: &Config, running: &Running) -> bool {
         .number(IO_THREADS)
         .filter(|_| !running.knows_command_line);
     configured.max(hidden) > Some(1) && is_affected_version(&running.info)
+}
+
+/// Whether a server with such threads is known to be a quorum's node. `lock_votes` alone misses an idle node, and one
+/// that has paused its voting since its start.
+pub(super) fn is_quorum_node(running: &Running) -> bool {
+    let doctor_says_so = || {
+        let reply = Server::new(running.node().clone()).call("LOCK.DOCTOR");
+        reply.is_ok_and(|reply| {
+            let mut lines = items(&reply).iter().filter_map(text);
+            lines.any(|line| wording::is_node_with_io_threads(&line))
+        })
+    };
+    running.info.has_module() && (running.info.field("lock_votes") != "0" || doctor_says_so())
 }
 
 /// Redis numbers the pre-releases of 8.2 as 8.1.

@@ -63,7 +63,7 @@ on_servers! {
     }
 
     fn setup_plans_max_ttl_for_io_threads_that_the_process_title_hides(flavour) needs(own_config) {
-        let server = build(flavour).without_module().command_line(&["server.conf", "--io-threads", "2"]).start();
+        let server = build(flavour).command_line(&["server.conf", "--io-threads", "2"]).start();
         assert_plans_max_ttl(&server, flavour.io_threads_reply_before_sync());
     }
 
@@ -75,11 +75,14 @@ on_servers! {
     }
 
     fn setup_warns_a_quorum_node_of_io_threads_and_plans_no_max_ttl(flavour) needs(own_config) {
-        let node = build(flavour).config("io-threads", "2").start().into_new_node();
-        assert!(node.call("LOCK.NODE VOTE v o 1000 5 7").as_int() > 0);
-        let plan = setup(&node, "", 0);
-        assert_eq!(plan.contains(CAUSE), flavour.io_threads_reply_before_sync(), "{plan}");
-        assert!(!plan.contains("max-ttl 60000"), "{plan}");
+        let node = build(flavour).config("io-threads", "2").start();
+        for vote_error in [Some("NOVOTE"), None] {
+            assert_eq!(node.call("LOCK.NODE VOTE v o 1000 5 7").error_code(), vote_error);
+            let plan = setup(&node, "", 0);
+            assert_eq!(plan.contains(CAUSE), flavour.io_threads_reply_before_sync(), "{plan}");
+            assert!(!plan.contains("max-ttl 60000"), "{plan}");
+            assert_eq!(node.call("LOCK.QUIET END"), "OK");
+        }
     }
 
     fn setup_names_io_threads_when_it_refuses_max_ttl_0(flavour) needs(own_config) {

@@ -88,6 +88,8 @@ on_every_server! {
         if flavour.io_threads_reply_before_sync() {
             assert_strict_advice(&server, "A crash loses recent locks", "lock.max-ttl", "Set io-threads 1 ");
             assert_eq!(*server.call("LOCK.DOCTOR SETTINGS").field("replies-before-sync"), "yes");
+            server.call("LOCK.NODE VOTE v o 1000 5 7");
+            assert_line(&server, "A crash loses recent locks", "this node pauses its voting");
         } else {
             line(&server, "Nothing is wrong with this server for locks.");
         }
