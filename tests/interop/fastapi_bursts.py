@@ -142,11 +142,12 @@ class Bursts(unittest.TestCase):
         return False
 
     def delete_lock(self) -> None:
-        """Also waits for a stopped worker's places to expire, since each would be granted the lock."""
+        """Also drains the queue, since a stopped worker's waiters would be granted the lock."""
 
         def is_gone() -> bool:
             client.delete(self.key)
-            return not client.execute_command("LOCK.QUEUE", self.key) and not client.exists(self.key)
+            waiters = client.execute_command("LOCK.QUEUE", self.key)
+            return not waiters and not client.exists(self.key)
 
         wait_until("the lock has no waiter", is_gone)
 
