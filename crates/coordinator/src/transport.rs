@@ -1,5 +1,6 @@
 //! A non-blocking TCP or TLS connection to a node.
 
+use lock::private_key::{self, DAMAGED_PEM, TEXT_FOR_PATH};
 use mio::net::TcpStream;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -35,7 +36,7 @@ impl Tls {
                 let _ = roots.add(certificate);
             }
         } else {
-            for certificate in certificates(ca)? {
+            for certificate in certificates("quorum.tls-ca-cert-file", ca)? {
                 roots
                     .add(certificate)
                     .map_err(|error| in_file(ca, &error))?;
@@ -52,34 +53,48 @@ impl Tls {
         } else {
             let key = private_key(key)?;
             config
-                .with_client_auth_cert(certificates(cert)?, key)
+                .with_client_auth_cert(certificates("quorum.tls-cert-file", cert)?, key)
                 .map_err(|error| in_file(cert, &error))?
         };
         Ok(Self(Arc::new(config)))
     }
 }
 
-fn certificates(path: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    let read: Result<_, _> = CertificateDer::pem_slice_iter(&read_pem(path)?).collect();
-    read.map_err(|error| in_file(path, &error))
+fn certificates(setting: &str, path: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    let read: Result<_, _> = CertificateDer::pem_slice_iter(&read_pem(setting, path)?).collect();
+    read.map_err(|error| unparsed(path, &error))
 }
 
 fn private_key(path: &str) -> Result<PrivateKeyDer<'static>, String> {
-    let bytes = read_pem(path)?;
+    let bytes = read_pem("quorum.tls-key-file", path)?;
     PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| {
         // The word is in the label of a PKCS #8 key, and in a header of an older one.
         if String::from_utf8_lossy(&bytes).contains("ENCRYPTED") {
             in_file(path, &"the key has a passphrase, which is not supported")
         } else {
-            in_file(path, &error)
+            unparsed(path, &error)
         }
     })
 }
 
+/// Describes the parser's error, whose own text can quote a whole key.
+fn unparsed(path: &str, error: &pem::Error) -> String {
+    match error {
+        pem::Error::NoItemsFound => in_file(path, error),
+        _ => in_file(path, &DAMAGED_PEM),
+    }
+}
+
 /// Reads a PEM file without its byte-order marks, which OpenSSL skips and `rustls` does not. Concatenated files can have
 /// one before each block.
-fn read_pem(path: &str) -> Result<Vec<u8>, String> {
-    let bytes = fs::read(path).map_err(|error| in_file(path, &pem::Error::Io(error)))?;
+fn read_pem(setting: &str, path: &str) -> Result<Vec<u8>, String> {
+    let bytes = fs::read(path).map_err(|error| {
+        if private_key::may_be_in(path) {
+            in_file(setting, &TEXT_FOR_PATH)
+        } else {
+            in_file(path, &pem::Error::Io(error))
+        }
+    })?;
     let lines = bytes.split_inclusive(|byte| *byte == b'\n');
     let lines = lines.flat_map(|line| line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line));
     Ok(lines.copied().collect())

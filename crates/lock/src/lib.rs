@@ -34,6 +34,7 @@ pub mod monitor;
 pub mod name;
 mod owners;
 pub mod permits;
+pub mod private_key;
 pub mod queue;
 pub mod quiet;
 pub mod record;

@@ -14,6 +14,10 @@ use redis_module::raw;
 use std::ffi::{CStr, c_char, c_int, c_longlong, c_void};
 use std::ptr;
 
+/// The longest unknown load argument that the log quotes. No setting has a longer name, and a longer word may be a
+/// private key.
+const MAX_QUOTED_NAME: usize = 40;
+
 /// Reads and writes a setting's value as text, in the format that `CONFIG` uses.
 impl<M> Setting<M> {
     /// The name, without the module prefix.
@@ -122,8 +126,11 @@ fn load_arguments<M: Module>(args: &mut Args<'_>) -> Result<Vec<(&'static CStr, 
             _ => None,
         });
         let (setting, min, max) = number.ok_or_else(|| {
-            let start = name.get(..64).unwrap_or(name);
-            format!("unknown load argument '{}'", start.escape_ascii())
+            if name.len() > MAX_QUOTED_NAME {
+                "unknown load argument, too long for the name of a setting (not shown)".to_owned()
+            } else {
+                format!("unknown load argument '{}'", name.escape_ascii())
+            }
         })?;
         let value = args
             .next()
