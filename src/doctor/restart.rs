@@ -72,13 +72,33 @@ pub(super) fn unsaved_setting_warnings(
             (!is_saved).then(|| format!("{name} {value}"))
         })
         .collect();
+    let caution = if has_lowered_max_ttl(startup, running) {
+        " But save the lower lock.max-ttl only once the old limit has passed since you lowered it. Otherwise a \
+         crash can give a lock a second holder."
+    } else {
+        ""
+    };
     (!unsaved.is_empty()).then(|| {
         format!(
             "{NOTE}A restart would undo these settings: {}. Put them into the configuration file, or change them \
-             on the command line if they are there.",
+             on the command line if they are there.{caution}",
             unsaved.join(", ")
         )
     })
+}
+
+/// Whether the running `lock.max-ttl` is below the saved one. Until the longer leases have expired, a restart needs the
+/// saved limit for its quiet time.
+fn has_lowered_max_ttl(startup: &StartupConfig, running: &[(&str, String)]) -> bool {
+    const NAME: &str = "lock.max-ttl";
+    // 0 is no lower limit, but the absence of one.
+    let limit = |value: &str| value.parse::<u64>().ok().filter(|ms| *ms > 0);
+    let present = running.iter().find(|(name, _)| *name == NAME);
+    let present = present.and_then(|(_, value)| limit(value));
+    let saved = startup
+        .value(NAME)
+        .or_else(|| setting_from_loadmodule_args(startup, NAME));
+    present.is_some() && present < saved.and_then(limit)
 }
 
 /// Looks for the value of a `lock.*` setting among the arguments of the `loadmodule` lines.
