@@ -5,7 +5,9 @@ use crate::connect::{ALWAYS_VERIFIED, VISIBLE_PASSWORD};
 use clap::error::{ContextKind, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, Error, Parser};
+use lock::private_key;
 use std::ffi::OsString;
+use std::path::Path;
 
 pub(crate) fn parse(words: &[OsString]) -> Result<Arguments, Error> {
     let arguments: Arguments = parse_as(words)?;
@@ -22,9 +24,45 @@ pub(crate) fn parse_as<T: Parser>(words: &[OsString]) -> Result<T, Error> {
         // may have forgotten the host, and printing help with status 0 would hide that mistake.
         Some((last, rest)) if last == "-h" && rest.last().is_none_or(|word| word != "-h") => {
             T::try_parse_from(rest.iter().cloned().chain(["--help".into()]))
+                .map_err(|error| without_key(error, words))
         }
-        _ => Err(remedy(&error).map_or(error, refusal)),
+        _ => Err(remedy(&error).map_or_else(|| without_key(error, words), refusal)),
     })
+}
+
+/// Replaces an error that may quote a part of a private key.
+fn without_key(error: Error, words: &[OsString]) -> Error {
+    let is_stray = matches!(
+        error.kind(),
+        ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand
+    );
+    let is_of_key = |word: String| {
+        // The shell splits an unquoted key into words, and the stray one can be too short to recognise.
+        private_key::may_be_in(&word) || is_stray && !word.starts_with('-') && has_key_text(words)
+    };
+    let quoted = [
+        ContextKind::InvalidArg,
+        ContextKind::InvalidValue,
+        ContextKind::InvalidSubcommand,
+    ];
+    if quoted
+        .into_iter()
+        .filter_map(|kind| Some(error.get(kind)?.to_string()))
+        .any(is_of_key)
+    {
+        return refusal(
+            "an argument looks like the text of a key or certificate (not shown): \
+             --key, --cert and --cacert need a file's path",
+        );
+    }
+    error
+}
+
+/// Whether a word before `--` looks like a private key, and is not the path of a file.
+fn has_key_text(words: &[OsString]) -> bool {
+    let own = words.iter().skip(1).take_while(|word| *word != "--");
+    own.filter(|word| !Path::new(word).exists())
+        .any(|word| private_key::may_be_in(&word.to_string_lossy()))
 }
 
 /// Suggests what to use instead of some common redis-cli and flock options that are not supported here.

@@ -1,7 +1,7 @@
 //! The error type of all subcommands: a message and an exit status.
 
 use crate::text::printable;
-use crate::tls_errors::explain as explain_tls;
+use crate::tls_errors::{explain as explain_tls, without_key};
 use redis::{ErrorKind, RedisError};
 use std::fmt::{self, Display};
 use std::io::{self, Write};
@@ -33,7 +33,7 @@ impl Failure {
     /// Creates a failure. Control characters in `message` are escaped, since it may contain text from a server or a
     /// user.
     pub(crate) fn new(status: u8, message: impl Display) -> Self {
-        let message = printable(&message.to_string());
+        let message = printable(&without_key(&message.to_string()));
         Self { status, message }
     }
 
@@ -156,6 +156,9 @@ impl From<nix::Error> for Failure {
 
 /// Writes a line to the standard error, if that is still open.
 pub(crate) fn report(message: impl Display) {
-    let line = format!("redis-lock: {}\n", printable(&message.to_string()));
+    let line = format!(
+        "redis-lock: {}\n",
+        printable(&without_key(&message.to_string()))
+    );
     let _ = io::stderr().write_all(line.as_bytes());
 }

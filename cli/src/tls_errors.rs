@@ -1,6 +1,9 @@
 //! Translates TLS errors into readable advice. It matches on text, because rustls prints most
 //! causes as enum variant names, and redis-rs passes on only that text.
 
+use lock::private_key::{self, DAMAGED_PEM, TEXT_FOR_PATH};
+use std::borrow::Cow;
+
 /// The error text of redis-rs when rustls cannot use the `--cert` and `--key` files.
 const OWN_FILES: &str = "Unable to build client with TLS parameters";
 
@@ -64,6 +67,22 @@ const CAUSES: &[(&str, &str)] = &[
     ),
     ("received corrupt message", NOT_TLS),
 ];
+
+/// Cuts from `message` any error about the system's CA certificates that may quote a private key, and names the cause
+/// instead. redis-rs reads those certificates itself for each connection, so any connection's error can have that text.
+pub(crate) fn without_key(message: &str) -> Cow<'_, str> {
+    // These are the words of rustls-native-certs 0.8. Only its I/O errors quote a path, after "at".
+    let mut starts = ["failed to read PEM from file: ", "opening directory: "].into_iter();
+    let Some((before, error)) = starts.find_map(|start| message.split_once(start)) else {
+        return message.into();
+    };
+    let cause = match error.split_once(" at '") {
+        None => DAMAGED_PEM,
+        Some((_, path)) if private_key::may_be_in(path) => TEXT_FOR_PATH,
+        Some(_) => return message.into(),
+    };
+    format!("{before}the system's CA file, SSL_CERT_FILE or SSL_CERT_DIR: {cause}").into()
+}
 
 /// Returns a readable explanation of a TLS error, or `None` if `error` is not a recognised TLS error.
 pub(crate) fn explain(error: &str) -> Option<String> {

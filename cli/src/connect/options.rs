@@ -44,16 +44,30 @@ pub(crate) struct Options {
         global = true
     )]
     sentinel_user: Option<String>,
+    // The help hides the values of the next three variables, since users put a key's text there by mistake.
     /// The CA certificates, in PEM format, instead of those of the system
-    #[arg(long, env = "REDIS_LOCK_CACERT", value_name = "FILE", global = true)]
+    #[arg(
+        long,
+        env = "REDIS_LOCK_CACERT",
+        hide_env_values = true,
+        value_name = "FILE",
+        global = true
+    )]
     cacert: Option<PathBuf>,
     /// The client certificate, in PEM format
-    #[arg(long, env = "REDIS_LOCK_CERT", value_name = "FILE", global = true)]
+    #[arg(
+        long,
+        env = "REDIS_LOCK_CERT",
+        hide_env_values = true,
+        value_name = "FILE",
+        global = true
+    )]
     cert: Option<PathBuf>,
     /// The private key of the client certificate
     #[arg(
         long = "key",
         env = "REDIS_LOCK_CERT_KEY",
+        hide_env_values = true,
         value_name = "FILE",
         global = true
     )]

@@ -1,9 +1,10 @@
-//! Reads the TLS certificate and key files.
+//! Reads the TLS certificate and key files. It parses them before redis-rs does, whose errors can quote a whole key.
 
 use crate::failure::{Failure, Result};
+use lock::private_key::{self, DAMAGED_PEM, TEXT_FOR_PATH};
 use redis::{ClientTlsConfig, TlsCertificates};
-use rustls::pki_types::PrivateKeyDer;
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{self, PemObject};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -16,7 +17,7 @@ pub(super) fn certificates(
 ) -> Result<Option<TlsCertificates>> {
     let client_tls = match (cert, key) {
         (Some(cert), Some(key)) => Some(ClientTlsConfig {
-            client_cert: read(&cert, "CERTIFICATE")?,
+            client_cert: read_certificates(&cert, "the client certificate")?,
             client_key: read_key(&key)?,
         }),
         (None, None) if cacert.is_none() => return Ok(None),
@@ -25,7 +26,9 @@ pub(super) fn certificates(
     };
     Ok(Some(TlsCertificates {
         client_tls,
-        root_cert: cacert.map(|path| read(&path, "CERTIFICATE")).transpose()?,
+        root_cert: cacert
+            .map(|path| read_certificates(&path, "the CA certificates"))
+            .transpose()?,
     }))
 }
 
@@ -38,23 +41,41 @@ pub(crate) fn read_pem(path: &Path) -> io::Result<Vec<u8>> {
     Ok(lines.copied().collect())
 }
 
-fn read_key(path: &Path) -> Result<Vec<u8>> {
-    let bytes = read(path, "PRIVATE KEY")?;
-    // The word is in the label of a PKCS #8 key, and in a header of an older one.
-    if PrivateKeyDer::from_pem_slice(&bytes).is_err()
-        && String::from_utf8_lossy(&bytes).contains("ENCRYPTED")
-    {
-        let cause = "the key has a passphrase, which is not supported";
-        return Err(Failure::usage(cause).context(path.display()));
+fn read_certificates(path: &Path, role: &str) -> Result<Vec<u8>> {
+    let bytes = read(path, role, "CERTIFICATE")?;
+    if CertificateDer::pem_slice_iter(&bytes).any(|certificate| certificate.is_err()) {
+        return Err(Failure::usage(DAMAGED_PEM).context(path.display()));
     }
     Ok(bytes)
 }
 
+fn read_key(path: &Path) -> Result<Vec<u8>> {
+    let bytes = read(path, "the client's key", "PRIVATE KEY")?;
+    let cause = match PrivateKeyDer::from_pem_slice(&bytes) {
+        Ok(_) => return Ok(bytes),
+        // The word is in the label of a PKCS #8 key, and in a header of an older one.
+        Err(_) if String::from_utf8_lossy(&bytes).contains("ENCRYPTED") => {
+            "the key has a passphrase, which is not supported"
+        }
+        Err(pem::Error::NoItemsFound) => {
+            "its PEM format is damaged, or the key is of an unsupported kind"
+        }
+        Err(_) => DAMAGED_PEM,
+    };
+    Err(Failure::usage(cause).context(path.display()))
+}
+
 /// Reads a PEM file and checks that it has a `label` block. Without the check, a file that lacks certificates would be
-/// parsed as an empty list of them.
-fn read(path: &Path, label: &str) -> Result<Vec<u8>> {
+/// parsed as an empty list of them. `role` names the file if its path cannot be shown.
+fn read(path: &Path, role: &str, label: &str) -> Result<Vec<u8>> {
     let wrong = |cause: String| Failure::usage(cause).context(path.display());
-    let bytes = read_pem(path).map_err(|error| wrong(error.to_string()))?;
+    let bytes = read_pem(path).map_err(|error| {
+        if private_key::may_be_in(&path.to_string_lossy()) {
+            Failure::usage(TEXT_FOR_PATH).context(role)
+        } else {
+            wrong(error.to_string())
+        }
+    })?;
     if !String::from_utf8_lossy(&bytes).contains(&format!("{label}-----")) {
         let label = label.to_lowercase();
         return Err(wrong(format!("it has no {label} in PEM format")));

@@ -10,6 +10,7 @@ use crate::failure::{Failure, Result};
 use crate::host::{self, Process, Unit};
 use crate::reply::{list_field, text_field};
 use crate::text::shown;
+use lock::private_key::{self, TEXT_FOR_PATH};
 use std::fs::File;
 use std::path::{self, Path, PathBuf};
 
@@ -68,6 +69,9 @@ impl Instance {
             None => default_file(options)?,
         };
         if let Err(error) = File::open(&path) {
+            if private_key::may_be_in(&path.to_string_lossy()) {
+                return Err(Failure::failed(TEXT_FOR_PATH));
+            }
             return Err(Failure::failed(error).context(shown(&path)));
         }
         let config = Config::read_guessing(&path, None, &[]);
