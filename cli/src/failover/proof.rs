@@ -121,7 +121,8 @@ fn exchange(server: &mut Server, command: impl ToRedisArgs) -> Result<Value> {
         return Ok(reply);
     };
     let failure = match refusal.split(' ').next() {
-        Some("TRYAGAIN" | "LOADING") => Failure::new(status::UNREACHABLE, refusal),
+        // With `replica-serve-stale-data no`, the demoted primary replies `MASTERDOWN` until it has synchronised.
+        Some("TRYAGAIN" | "LOADING" | "MASTERDOWN") => Failure::new(status::UNREACHABLE, refusal),
         Some("ERR") => Failure::failed(format!(
             "its module is missing or too old for proofs ({refusal})"
         )),
