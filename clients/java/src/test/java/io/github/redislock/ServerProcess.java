@@ -101,6 +101,11 @@ class ServerProcess implements AutoCloseable {
 
     /** Sends an inline command, and returns the reply as it is on the wire. */
     final String call(String command) throws IOException {
+        return call(port, command);
+    }
+
+    /** As {@link #call(String)}, for a server that another JVM has started. */
+    static String call(int port, String command) throws IOException {
         try (Socket socket = new Socket(HOST, port)) {
             socket.setSoTimeout((int) TIMEOUT.toMillis());
             socket.getOutputStream()

@@ -1,5 +1,7 @@
 package io.github.redislock.internal.transport;
 
+import io.github.redislock.internal.runtime.Waits;
+
 import java.util.ArrayDeque;
 import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
@@ -16,6 +18,9 @@ public final class Caller {
 
     private final Queue<Task> tasks = new ArrayDeque<>();
     private volatile boolean isPresent;
+
+    /** Completes when the waiting thread may have a task or its result. Null until it waits. */
+    private CompletableFuture<Void> woken;
 
     /** Null once the call has made a request. Only the thread itself can find itself here. */
     private Thread thread;
@@ -83,21 +88,28 @@ public final class Caller {
     }
 
     private synchronized boolean offer(Task task) {
-        notifyAll();
+        wake();
         return isPresent && tasks.add(task);
     }
 
     private synchronized void wake() {
-        notifyAll();
+        if (woken != null) {
+            woken.complete(null);
+        }
     }
 
-    private synchronized Task next(CompletableFuture<?> done) throws InterruptedException {
-        if (Thread.interrupted()) {
-            throw new InterruptedException();
+    private Task next(CompletableFuture<?> done) throws InterruptedException {
+        while (!Thread.interrupted()) {
+            CompletableFuture<Void> awaited;
+            synchronized (this) {
+                if (!tasks.isEmpty() || done.isDone()) {
+                    return tasks.poll();
+                }
+                awaited = new CompletableFuture<>();
+                woken = awaited;
+            }
+            Waits.awaitInterruptibly(awaited);
         }
-        while (tasks.isEmpty() && !done.isDone()) {
-            wait();
-        }
-        return tasks.poll();
+        throw new InterruptedException();
     }
 }
