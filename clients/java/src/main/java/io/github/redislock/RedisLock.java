@@ -3,6 +3,7 @@ package io.github.redislock;
 import io.github.redislock.internal.acquire.Acquisition;
 import io.github.redislock.internal.api.AcquisitionObserver;
 import io.github.redislock.internal.api.HandleSource;
+import io.github.redislock.internal.api.NestedTasks;
 import io.github.redislock.internal.api.ThreadHolds;
 import io.github.redislock.internal.lease.Extension;
 import io.github.redislock.internal.lease.Grant;
@@ -498,6 +499,7 @@ public final class RedisLock implements Lock {
                     "cannot re-enter the lock %s with %d permits: this thread holds only %d"
                             .formatted(key, settings.permits(), hold.permits()));
         }
+        NestedTasks.checkReentry(key, hold.stackAtGrant());
         hold.entries().add(options.limit());
         return true;
     }
@@ -522,11 +524,14 @@ public final class RedisLock implements Lock {
                             settings.failoverTimeout(),
                             Thread.currentThread()::isAlive);
             List<Integer> entries = new ArrayList<>(List.of(options.limit()));
+            // Readers admit other readers anyway, and no writer can reenter their lock.
+            Throwable stack =
+                    options.limit() == Integer.MAX_VALUE ? null : NestedTasks.stackAtGrant();
             thread().byKey
                     .put(
                             key,
                             new ThreadHolds.Hold(
-                                    lease, options.limit(), settings.permits(), entries));
+                                    lease, options.limit(), settings.permits(), entries, stack));
         }
         return grant.isPresent();
     }

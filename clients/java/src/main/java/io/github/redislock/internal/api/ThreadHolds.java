@@ -21,9 +21,14 @@ public final class ThreadHolds {
 
     /**
      * A lease, the limit and the permits with which it was granted, and the limit of each entry
-     * that has yet to be unlocked.
+     * that has yet to be unlocked. The stack is for {@link NestedTasks}, and is usually null.
      */
-    public record Hold(Lease lease, int grantedLimit, int permits, List<Integer> entries) {}
+    public record Hold(
+            Lease lease,
+            int grantedLimit,
+            int permits,
+            List<Integer> entries,
+            Throwable stackAtGrant) {}
 
     /** A way into a lock: by one key with a limit, or by several keys. */
     public record Entry(List<String> keys, int limit) {

@@ -51,6 +51,18 @@ public final class Log {
         }
     }
 
+    /** Logs on the task's own thread, since a batch's process may end before another has logged. */
+    public static void nestedTaskReentered(String key) {
+        try {
+            warnNow(
+                    "lock \"" + escape(key) + "\" may have two holders on one thread",
+                    "a ForkJoinPool runs this task inside the wait of another. Lock on another"
+                        + " executor, such as a fixed pool, or use acquireAsync");
+        } catch (RuntimeException ignored) {
+            // A broken log handler must not refuse the reentry.
+        }
+    }
+
     /** Warns of a failure that has no subscriber left. */
     public static void cancelledWorkFailed(String key, Throwable failure) {
         String event =

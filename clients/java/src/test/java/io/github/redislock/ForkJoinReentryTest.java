@@ -1,0 +1,185 @@
+package io.github.redislock;
+
+import io.github.redislock.testing.MemoryServer;
+
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.ForkJoinTask;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.locks.Lock;
+import java.util.function.Supplier;
+import java.util.logging.Logger;
+import java.util.stream.IntStream;
+
+/**
+ * The warning of a task that reenters a lock inside its holder's own wait. It is logged once per
+ * process, so each case has its own JVM.
+ */
+@Timeout(120)
+class ForkJoinReentryTest {
+    private static final String WARNING = "may have two holders on one thread";
+
+    @ParameterizedTest
+    @CsvSource({
+        "two rivals, 2",
+        "subtask, 1",
+        "nested holder, 1",
+        "several keys, 1",
+        "reader in a writer, 1"
+    })
+    void rivalsReenterAndAreReportedOnce(String shape, int rivals) throws Exception {
+        try (ChildJvm child = CommonPool.start(Program.class, shape)) {
+            child.assertExits(0);
+            child.assertPrinted(rivals, "the rival entered");
+            child.assertPrinted(1, WARNING);
+            child.assertPrinted(1, "Lock on another executor");
+        }
+    }
+
+    @Test
+    void aBrokenLogHandlerRefusesNoReentry() throws Exception {
+        try (ChildJvm child = CommonPool.start(Program.class, "broken log")) {
+            child.assertExits(0);
+            child.assertPrinted(1, "the rival entered");
+        }
+    }
+
+    @Test
+    void readersAndOrdinaryReentryAreNotReported() throws Exception {
+        try (ChildJvm child = CommonPool.start(Program.class, "harmless")) {
+            child.assertExits(0);
+            child.assertPrinted(1, "the rival entered");
+            child.assertPrinted(0, WARNING);
+        }
+    }
+
+    @Test
+    void theAdvisedCuresKeepTheRivalOut() throws Exception {
+        try (ChildJvm child = CommonPool.start(Program.class, "cures")) {
+            child.assertExits(0);
+            child.assertPrinted(2, "the rival stayed out");
+            child.assertPrinted(0, WARNING);
+        }
+    }
+
+    /** Ends at once after its last task, as a batch does. */
+    static final class Program {
+        private static final RedisLocks LOCKS = new RedisLocks(new MemoryServer());
+        private static final RedisLock LOCK = LOCKS.get("k");
+        private static final RedisReadWriteLock SHARED = LOCKS.getReadWriteLock("k");
+
+        private Program() {}
+
+        public static void main(String[] arguments) throws Exception {
+            CommonPool.call(Executors.callable(() -> run(arguments[0])));
+            Runtime.getRuntime().halt(0);
+        }
+
+        private static void run(String shape) {
+            switch (shape) {
+                case "two rivals" -> IntStream.range(0, 2).forEach(round -> joinRival(LOCK, LOCK));
+                case "subtask" -> joinSubtaskThatForksRival();
+                case "nested holder" -> insideJoin(() -> joinRival(LOCK, LOCK));
+                case "several keys" -> joinRival(LOCK, LOCKS.getMultiLock(List.of("j", "k")));
+                case "reader in a writer" -> joinRival(SHARED.writeLock(), SHARED.readLock());
+                case "broken log" -> withBrokenLog();
+                case "harmless" -> harmless();
+                case "cures" -> cures();
+                default -> throw new IllegalArgumentException(shape);
+            }
+        }
+
+        private static void withBrokenLog() {
+            Logger logger = Logger.getLogger("io.github.redislock");
+            logger.setFilter(
+                    line -> {
+                        throw new IllegalStateException("the log is broken");
+                    });
+            joinRival(LOCK, LOCK);
+            logger.setFilter(null);
+        }
+
+        private static void harmless() {
+            Runnable reenter = () -> LOCK.run(() -> LOCK.run(() -> {}));
+            reenter.run();
+            // This task runs inside a wait, but the lock that it reenters is its own.
+            insideJoin(reenter);
+            joinRival(SHARED.readLock(), SHARED.readLock());
+            ForkJoinTask.adapt(reenter).fork().join();
+            IntStream.range(0, 50).parallel().forEach(item -> reenter.run());
+        }
+
+        private static void cures() {
+            ExecutorService fixedPool = Executors.newFixedThreadPool(2);
+            Runnable holder =
+                    () -> LOCK.run(() -> CompletableFuture.runAsync(rival(LOCK), fixedPool).join());
+            CompletableFuture.runAsync(holder, fixedPool).join();
+            LOCK.acquireAsync()
+                    .thenAcceptAsync(
+                            held -> {
+                                try (held) {
+                                    insideJoin(rival(LOCK));
+                                }
+                            })
+                    .join();
+        }
+
+        private static void joinRival(Lock held, Lock tried) {
+            held.lock();
+            insideJoin(rival(tried));
+            held.unlock();
+        }
+
+        /** Tries again if another worker steals the task before the join runs it. */
+        private static void insideJoin(Runnable task) {
+            Thread waiter = Thread.currentThread();
+            Supplier<Boolean> runIfNested =
+                    () -> {
+                        boolean isNested = waiter.equals(Thread.currentThread());
+                        if (isNested) {
+                            task.run();
+                        }
+                        return isNested;
+                    };
+            while (!CompletableFuture.supplyAsync(runIfNested).join()) {
+                Thread.onSpinWait();
+            }
+        }
+
+        /** The other worker steals the subtask, and the holder's join steals the rival from it. */
+        private static void joinSubtaskThatForksRival() {
+            Semaphore queued = new Semaphore(0);
+            Semaphore tried = new Semaphore(0);
+            Runnable rival =
+                    () -> {
+                        rival(LOCK).run();
+                        tried.release();
+                    };
+            Runnable subtask =
+                    () -> {
+                        ForkJoinTask.adapt(rival).fork();
+                        queued.release();
+                        tried.acquireUninterruptibly();
+                    };
+            LOCK.run(
+                    () -> {
+                        ForkJoinTask<?> forked = ForkJoinTask.adapt(subtask).fork();
+                        queued.acquireUninterruptibly();
+                        forked.join();
+                    });
+        }
+
+        private static Runnable rival(Lock lock) {
+            return () ->
+                    System.out.println(
+                            CommonPool.enters(lock) ? "the rival entered" : "the rival stayed out");
+        }
+    }
+}
