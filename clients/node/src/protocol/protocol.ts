@@ -218,11 +218,23 @@ const ID_LENGTH = 32;
 /** Random hexadecimal digits for many ids. They are made in bulk, since `randomBytes` is slow. */
 let digits = "";
 let used = 0;
+/** How many of an id's digits are mixed with the clock. More would not fit a small integer. */
+const CLOCK_DIGITS = 7;
+/**
+ * The clock as it was at import, so that ids use up no values of a test's later mock. An earlier
+ * mock may return nothing.
+ */
+const hrtime: () => [number, number] | undefined = process.hrtime;
 
 export function randomId(): string {
   if (used === digits.length) [digits, used] = [randomBytes(4096).toString("hex"), 0];
   used += ID_LENGTH;
-  return digits.slice(used - ID_LENGTH, used);
+  // Processes that were restored from one snapshot have the same digits, and the server would give
+  // them all the same grant. Calling `randomBytes` for each id would not be enough, because a
+  // machine's snapshot includes the generator. So mix in the clock's nanoseconds.
+  const split = used - CLOCK_DIGITS;
+  const mixed = (Number.parseInt(digits.slice(split, used), 16) ^ (hrtime()?.[1] ?? 0)) & 0xfffffff;
+  return digits.slice(used - ID_LENGTH, split) + mixed.toString(16).padStart(CLOCK_DIGITS, "0");
 }
 
 let processName: string | undefined;
