@@ -111,9 +111,18 @@ class ForkJoinReentryTest {
             reenter.run();
             // This task runs inside a wait, but the lock that it reenters is its own.
             insideJoin(reenter);
+            insideJoin(() -> belowFrames(1100, reenter));
             joinRival(SHARED.readLock(), SHARED.readLock());
             ForkJoinTask.adapt(reenter).fork().join();
             IntStream.range(0, 50).parallel().forEach(item -> reenter.run());
+        }
+
+        private static void belowFrames(int frames, Runnable task) {
+            if (frames == 0) {
+                task.run();
+            } else {
+                belowFrames(frames - 1, task);
+            }
         }
 
         private static void cures() {

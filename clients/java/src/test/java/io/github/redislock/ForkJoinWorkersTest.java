@@ -40,20 +40,24 @@ class ForkJoinWorkersTest {
         pool.shutdownNow();
     }
 
-    @ParameterizedTest
-    @ValueSource(booleans = {false, true})
-    void thePoolAddsAWorkerForTheHolder(boolean isCustomConnector) throws Exception {
-        try (RedisLocks own = new RedisLocks(isCustomConnector ? new Forwarding(server) : server)) {
-            Future<String> waiter = startWaiter(() -> own.get("k").call(() -> "done"));
-            pool.execute(held::close);
-            assertEquals("done", waiter.get(20, TimeUnit.SECONDS));
+    @Test
+    void thePoolAddsAWorkerForTheHolder() throws Exception {
+        Future<String> waiter = startWaiter(() -> lock.call(() -> "done"));
+        pool.execute(held::close);
+        assertEquals("done", waiter.get(20, TimeUnit.SECONDS));
+    }
+
+    @Test
+    void theWaiterOfACustomConnectorUsesUpNoSpareWorker() throws Exception {
+        try (RedisLocks custom = new RedisLocks(new Forwarding(server))) {
+            assertGetsTheLockOnTheOnlyWorker(custom.get("k"));
         }
     }
 
     @Test
     void aPoolAtItsLimitFailsNoCall() throws Exception {
         pool = new ForkJoinPool(1, this::newWorker, null, false, 1, 1, 1, null, 1, TimeUnit.DAYS);
-        assertWaiterGetsTheLock();
+        assertGetsTheLockOnTheOnlyWorker(lock);
     }
 
     @ParameterizedTest
@@ -70,7 +74,7 @@ class ForkJoinWorkersTest {
                     throw new IllegalStateException("the factory is closed");
                 };
         pool = new ForkJoinPool(1, onlyOne, null, false);
-        assertWaiterGetsTheLock();
+        assertGetsTheLockOnTheOnlyWorker(lock);
     }
 
     @ParameterizedTest
@@ -98,8 +102,8 @@ class ForkJoinWorkersTest {
         assertFalse(waiter.get());
     }
 
-    private void assertWaiterGetsTheLock() throws Exception {
-        Future<String> waiter = startWaiter(() -> lock.call(() -> "done"));
+    private void assertGetsTheLockOnTheOnlyWorker(RedisLock wanted) throws Exception {
+        Future<String> waiter = startWaiter(() -> wanted.call(() -> "done"));
         held.close();
         assertEquals("done", waiter.get());
         assertEquals(1, workers.size());

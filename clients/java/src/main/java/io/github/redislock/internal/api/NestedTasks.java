@@ -2,12 +2,10 @@ package io.github.redislock.internal.api;
 
 import io.github.redislock.internal.runtime.Log;
 
-import java.lang.StackWalker.StackFrame;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ForkJoinPool;
 import java.util.concurrent.ForkJoinWorkerThread;
 import java.util.concurrent.atomic.AtomicBoolean;
-import java.util.function.Predicate;
 import java.util.stream.Stream;
 
 /**
@@ -35,28 +33,24 @@ public final class NestedTasks {
         if (stackAtGrant == null || HAS_WARNED.get()) {
             return;
         }
-        long waits = waitsNow();
+        // Read both stacks in the same way, since a Throwable drops the outer frames of a deep one.
+        long waits = waitsIn(new Throwable());
         if (waits > 0 && waits > waitsIn(stackAtGrant) && !HAS_WARNED.getAndSet(true)) {
             Log.nestedTaskReentered(key);
         }
     }
 
-    private static long waitsNow() {
-        Predicate<StackFrame> isWait = frame -> isWait(frame.getClassName(), frame.getMethodName());
-        return StackWalker.getInstance().walk(frames -> frames.filter(isWait).count());
-    }
-
     private static long waitsIn(Throwable stack) {
-        return Stream.of(stack.getStackTrace())
-                .filter(frame -> isWait(frame.getClassName(), frame.getMethodName()))
-                .count();
+        return Stream.of(stack.getStackTrace()).filter(NestedTasks::isWait).count();
     }
 
     /**
      * The pool's {@code help} methods are private to the JDK. If they are renamed, only a warning
      * is missed. {@code helpComplete} runs only parts of the awaited task.
      */
-    private static boolean isWait(String type, String method) {
+    private static boolean isWait(StackTraceElement frame) {
+        String type = frame.getClassName();
+        String method = frame.getMethodName();
         if (CompletableFuture.class.getName().equals(type)) {
             return "get".equals(method) || "join".equals(method);
         }

@@ -1,7 +1,5 @@
 package io.github.redislock.internal.transport;
 
-import io.github.redislock.internal.runtime.Waits;
-
 import java.util.ArrayDeque;
 import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
@@ -18,9 +16,6 @@ public final class Caller {
 
     private final Queue<Task> tasks = new ArrayDeque<>();
     private volatile boolean isPresent;
-
-    /** Completes when the waiting thread may have a task or its result. Null until it waits. */
-    private CompletableFuture<Void> woken;
 
     /** Null once the call has made a request. Only the thread itself can find itself here. */
     private Thread thread;
@@ -88,28 +83,23 @@ public final class Caller {
     }
 
     private synchronized boolean offer(Task task) {
-        wake();
+        notifyAll();
         return isPresent && tasks.add(task);
     }
 
     private synchronized void wake() {
-        if (woken != null) {
-            woken.complete(null);
-        }
+        notifyAll();
     }
 
-    private Task next(CompletableFuture<?> done) throws InterruptedException {
-        while (!Thread.interrupted()) {
-            CompletableFuture<Void> awaited;
-            synchronized (this) {
-                if (!tasks.isEmpty() || done.isDone()) {
-                    return tasks.poll();
-                }
-                awaited = new CompletableFuture<>();
-                woken = awaited;
-            }
-            Waits.awaitInterruptibly(awaited);
+    private synchronized Task next(CompletableFuture<?> done) throws InterruptedException {
+        if (Thread.interrupted()) {
+            throw new InterruptedException();
         }
-        throw new InterruptedException();
+        // Unlike Waits, this lets no ForkJoinPool grow. Waiters would use up its spare workers, and
+        // a holder's own wait would then fail. A monitor runs no queued task either.
+        while (tasks.isEmpty() && !done.isDone()) {
+            wait();
+        }
+        return tasks.poll();
     }
 }
