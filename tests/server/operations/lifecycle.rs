@@ -251,7 +251,7 @@ on_every_server! {
         let waiters = "load argument max-waiters needs an integer from 0 to 10000000";
         let per_key = "load argument max-waiters-per-key needs an integer from 0 to 10000000";
         let hold = "load argument watchdog-max-hold needs an integer from 1 to 9007199254740991";
-        let rows: [(&[&[u8]], &str); 18] = [
+        let rows: [(&[&[u8]], &str); 19] = [
             (&[b"nope"], "unknown load argument 'nope'"),
             (&[b"nope", b"1"], "unknown load argument 'nope'"),
             (&[b"lock.max-waiters", b"1"], "unknown load argument 'lock.max-waiters'"),
@@ -259,6 +259,7 @@ on_every_server! {
             (&[b"\0\xff\n", b"1"], "unknown load argument '\\x00\\xff\\n'"),
             (&[b"", b"1"], "unknown load argument ''"),
             (&[b"max-waiters", b"5", b"nope"], "unknown load argument 'nope'"),
+            (&[&[b'M'; 64]], "unknown load argument, too long for the name of a setting (not shown)"),
             (&[b"max-waiters"], waiters),
             (&[b"max-waiters", b""], waiters),
             (&[b"max-waiters", b"x"], waiters),

@@ -8,7 +8,7 @@ use std::fs;
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::time::Duration;
 use tempfile::TempDir;
-use testkit::pem::{encrypt_key, save_with_byte_order_marks};
+use testkit::pem::{PrivateKey, encrypt_key, save_with_byte_order_marks};
 use testkit::quorum_locking::{ask, held, take, token, wait_held, wait_held_by_most};
 use testkit::waiters::{LONG, unload_module};
 use testkit::{
@@ -160,6 +160,49 @@ on_servers! {
             set(&host, "quorum.tls-key-file", &path(&dir, name));
             let error = format!("{:?}", ask(&host, "o"));
             assert!(error.contains(&format!("{name}: the key has a passphrase")), "{error}");
+        }
+    }
+
+    fn coordinator_quotes_no_key_from_a_damaged_file_or_in_place_of_a_path(flavour) needs(tls, plaintext) {
+        let dir = tempfile::tempdir().unwrap();
+        let (_node, port) = node_with_tls(flavour, &dir);
+        let host = coordinator_with_tls(flavour, &format!("127.0.0.1:{port}"), &dir, "ours");
+        let certificate = fs::read_to_string(path(&dir, "ours.crt")).unwrap();
+        let [key, ..] = PrivateKey::of_each_kind();
+        for (setting, valid) in [
+            ("quorum.tls-ca-cert-file", "ours-ca.crt"),
+            ("quorum.tls-cert-file", "ours.crt"),
+            ("quorum.tls-key-file", "ours.key"),
+        ] {
+            let check = |value: &str, cause: &str| {
+                set(&host, setting, value);
+                wait_until(cause, || {
+                    let replies = format!("{:?} {:?}", ask(&host, "o"), host.call("LOCK.QINFO k"));
+                    key.assert_not_in(&replies);
+                    replies.contains(cause)
+                });
+            };
+            for (number, damaged) in key.damaged_files().iter().enumerate() {
+                let file = path(&dir, &format!("{number}.pem"));
+                fs::write(&file, certificate.clone() + damaged).unwrap();
+                check(&file, &format!("{number}.pem: its PEM format is damaged"));
+            }
+            for text in key.texts() {
+                check(&text, &format!("{setting}: a file's path is needed"));
+            }
+            check("tls/Missing.pem", "tls/Missing.pem: I/O error");
+            set(&host, setting, &path(&dir, valid));
+        }
+        key.assert_not_in(&host.log());
+    }
+
+    fn refused_quorum_nodes_are_not_quoted_if_they_are_a_key(flavour) {
+        let host = coordinator(flavour, "").start();
+        let [key, ..] = PrivateKey::of_each_kind();
+        for text in key.texts() {
+            let reply = format!("{:?}", host.call(("CONFIG", "SET", "quorum.nodes", text)));
+            key.assert_not_in(&reply);
+            assert!(reply.contains("looks like the text of a key"), "{reply}");
         }
     }
 
