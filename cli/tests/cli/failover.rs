@@ -6,7 +6,10 @@ use std::fs;
 use std::process::Command;
 use std::thread;
 use std::time::Duration;
-use testkit::{Cluster, Flavour, MASTERS, Server, SetClock, address, cli, on_servers, wait_until};
+use testkit::{
+    Cluster, Flavour, MASTERS, Proxy, Sentinels, Server, SetClock, ToWords, address, cli,
+    on_servers, wait_until,
+};
 
 /// Starts a primary and two replicas. Their `lock.max-ttl` is so high that the pause in grants after a failover (the
 /// quiet time) would outlast the test, unless it is ended early.
@@ -309,5 +312,50 @@ on_servers! {
         thread::sleep(Duration::from_secs(4 * 2));
         redis_lock(old, "failover").succeeds();
         assert_eq!(new.info("replication")["role"], "master");
+    }
+}
+
+on_servers! {
+    [redis_7_0]
+
+    /// The proxy keeps the demoted primary from synchronising until it has refused a request for its proof. Valkey's
+    /// Sentinel would wait for that link in a coordinated failover, so its user lacks the permission for one.
+    fn failover_waits_for_the_proof_of_a_primary_that_serves_no_stale_data(flavour) needs(replicaof, own_config) {
+        let build = || {
+            Server::build(flavour)
+                .without_follower()
+                .config("lock.max-ttl", "600000")
+                .config("replica-serve-stale-data", "no")
+        };
+        let proxy = Proxy::start();
+        let old = build().start();
+        let new = build().config("replica-announce-port", &proxy.port().to_string()).replica_of(&old).start();
+        proxy.lead_to(new.port());
+        proxy.hold_back_from(old.port());
+        for server in [&old, &new] {
+            assert_eq!(server.call("ACL SETUSER operator on >secret ~* &* +@all"), "OK");
+            assert_eq!(server.call("ACL SETUSER default -client|pause"), "OK");
+        }
+        assert_eq!(old.call("CONFIG SET min-replicas-to-write 1"), "OK");
+        let _sentinels = Sentinels::watch(flavour, old.port(), &[proxy.port()]);
+        assert_eq!(old.call("LOCK.QUIET END"), "OK");
+
+        // The failover disconnects the clients of both servers, so each question gets a new connection.
+        let was_refused = || {
+            let mut link = old.raw();
+            let reply = link.try_send(&"INFO commandstats".to_words()).and_then(|()| link.try_read());
+            reply.is_ok_and(|reply| {
+                let mut lines = reply.as_text().lines().map(str::to_lowercase);
+                lines.any(|line| line.starts_with("cmdstat_lock.quiet") && !line.contains("rejected_calls=0"))
+            })
+        };
+        assert!(!was_refused());
+        thread::scope(|scope| {
+            let failover = scope.spawn(|| redis_lock(&old, "failover --timeout 20s").envs(login("operator")).succeeds());
+            wait_until("MASTERDOWN", || failover.is_finished() || was_refused());
+            proxy.heal();
+        });
+        assert!(was_refused());
+        assert!(new.raw().call("LOCK.ACQUIRE a alice 1000").as_int() > 0);
     }
 }
