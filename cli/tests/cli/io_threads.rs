@@ -24,9 +24,10 @@ fn assert_plans_max_ttl(server: &Server, expected: bool) {
     }
 }
 
-fn append_one_thread(server: &Server) {
+fn append_threads(server: &Server, count: u8) {
     let file = server.dir().join("server.conf");
-    fs::write(&file, fs::read_to_string(&file).unwrap() + "io-threads 1\n").unwrap();
+    let before = fs::read_to_string(&file).unwrap();
+    fs::write(&file, format!("{before}io-threads {count}\n")).unwrap();
 }
 
 on_servers! {
@@ -56,7 +57,7 @@ on_servers! {
         assert_plans_max_ttl(&server, flavour.io_threads_reply_before_sync());
         assert!(!setup(&server, "--best-effort", 0).contains("max-ttl"));
 
-        append_one_thread(&server);
+        append_threads(&server, 1);
         let server = server.restart();
         assert_plans_max_ttl(&server, false);
         assert_eq!(server.call("GET cart"), "books");
@@ -70,8 +71,15 @@ on_servers! {
     fn setup_judges_io_threads_by_the_next_start_if_it_knows_the_command_line(flavour) needs(own_config) {
         let server = build(flavour).without_module().config("io-threads", "2").config("set-proc-title", "no").start();
         assert_plans_max_ttl(&server, flavour.io_threads_reply_before_sync());
-        append_one_thread(&server);
+        append_threads(&server, 1);
         assert_plans_max_ttl(&server, false);
+    }
+
+    fn setup_plans_max_ttl_for_io_threads_that_only_the_file_has_yet(flavour) needs(own_config) {
+        let server = build(flavour).without_module().config("io-threads", "1").start();
+        assert_plans_max_ttl(&server, false);
+        append_threads(&server, 4);
+        assert_plans_max_ttl(&server, flavour.io_threads_reply_before_sync());
     }
 
     fn setup_warns_a_quorum_node_of_io_threads_and_plans_no_max_ttl(flavour) needs(own_config) {
