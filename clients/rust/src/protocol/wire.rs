@@ -1,6 +1,7 @@
 //! Builds requests, and decodes replies and notifications.
 
-use std::time::{Duration, SystemTime};
+use std::sync::LazyLock;
+use std::time::{Duration, UNIX_EPOCH};
 
 use redis::{Arg, Cmd, ErrorKind, RedisError, RedisResult, ToRedisArgs, Value};
 use tokio::time::Instant;
@@ -193,17 +194,13 @@ fn unexpected(reply: &Value) -> RedisError {
 }
 
 pub(crate) fn random_id() -> String {
-    mixed_id(rand::random(), std::process::id(), SystemTime::now())
-}
-
-/// Copies of a process share the state of `rand`'s generator, and the server would give them all
-/// the same grant. Forked children differ in their process id, and restored snapshots in their time.
-fn mixed_id(random: u128, process: u32, now: SystemTime) -> String {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let time = now
-        .duration_since(SystemTime::UNIX_EPOCH)
-        .unwrap_or_else(|early| early.duration());
-    let id = random ^ (u128::from(process) << 96) ^ time.as_nanos();
+    static START: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
+    // Forked children and restored snapshots share the state of `rand`'s generator, and the server
+    // would give them all the same grant. So mix in two clocks, which cost no system call. Restored
+    // machines share the monotonic one, and the wall clock of macOS counts only microseconds.
+    let wall = UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos();
+    let id = rand::random::<u128>() ^ wall ^ (START.elapsed().as_nanos() << 64);
     let digits = id.to_ne_bytes().map(|byte| {
         [
             DIGITS[usize::from(byte >> 4)],
@@ -224,18 +221,4 @@ pub(crate) fn round_up(duration: Duration) -> Duration {
 
 pub(crate) fn milliseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn copies_of_a_generator_give_different_ids_in_another_process_or_at_another_time() {
-        let now = SystemTime::now();
-        let id = mixed_id(17, 1, now);
-        assert_ne!(id, mixed_id(17, 2, now));
-        assert_ne!(id, mixed_id(17, 1, now + Duration::from_nanos(100)));
-        assert_ne!(id, mixed_id(18, 1, now));
-    }
 }
