@@ -38,7 +38,9 @@ fn without_key(error: Error, words: &[OsString]) -> Error {
     );
     let is_of_key = |word: String| {
         // The shell splits an unquoted key into words, and the stray one can be too short to recognise.
-        private_key::may_be_in(&word) || is_stray && !word.starts_with('-') && has_key_text(words)
+        let is_rest_of_key = is_stray && !word.starts_with('-') && has_key_text(words);
+        // A URL's password looks as random as a key.
+        is_rest_of_key || private_key::may_be_in(&word) && !word.contains("://")
     };
     let quoted = [
         ContextKind::InvalidArg,
@@ -58,11 +60,15 @@ fn without_key(error: Error, words: &[OsString]) -> Error {
     error
 }
 
-/// Whether a word before `--` looks like a private key, and is not the path of a file.
+/// Whether the value of a TLS option looks like a private key, and is not the path of a file.
 fn has_key_text(words: &[OsString]) -> bool {
-    let own = words.iter().skip(1).take_while(|word| *word != "--");
-    own.filter(|word| !Path::new(word).exists())
-        .any(|word| private_key::may_be_in(&word.to_string_lossy()))
+    let words: Vec<_> = words.iter().map(|word| word.to_string_lossy()).collect();
+    let joined = words.iter().filter_map(|word| word.split_once('='));
+    let apart = words.iter().zip(words.iter().skip(1));
+    joined
+        .chain(apart.map(|(option, value)| (&**option, &**value)))
+        .filter(|(option, _)| ["--key", "--cert", "--cacert"].contains(option))
+        .any(|(_, value)| private_key::may_be_in(value) && !Path::new(value).exists())
 }
 
 /// Suggests what to use instead of some common redis-cli and flock options that are not supported here.

@@ -144,6 +144,10 @@ fn ordinary_mistakes_are_still_quoted_and_a_file_may_have_any_name() {
     }
     with_files(&dir, &format!("redis-lock show {RANDOM} --nope")).fails(64, "'--nope'");
     with_files(&dir, &format!("redis-lock run --ttl 5x job echo {RANDOM}")).fails(64, "'5x'");
+    with_files(&dir, &format!("redis-lock show {RANDOM} extra")).fails(64, "'extra'");
+    let url = format!("redis://:{RANDOM}@127.0.0.1:{}", free_port());
+    with_files(&dir, &format!("redis-lock list -u {url} extra")).fails(64, "'extra'");
+    with_files(&dir, &format!("redis-lock list {url}")).fails(64, "unexpected argument");
     fs::copy(dir.path().join("own.key"), dir.path().join(RANDOM)).unwrap();
     with_files(&dir, &format!("redis-lock list --key {RANDOM}")).fails(69, "refused");
     with_files(&dir, &format!("redis-lock list --key {RANDOM} stray more"))
