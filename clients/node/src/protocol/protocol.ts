@@ -222,9 +222,10 @@ let used = 0;
 const CLOCK_DIGITS = 7;
 /**
  * The clock as it was at import, so that ids use up no values of a test's later mock. An earlier
- * mock may return nothing.
+ * mock may have only `bigint`, or return nothing.
  */
-const hrtime: () => [number, number] | undefined = process.hrtime;
+const hrtime: () => [number, number] | undefined =
+  typeof process.hrtime === "function" ? process.hrtime : () => undefined;
 
 export function randomId(): string {
   if (used === digits.length) [digits, used] = [randomBytes(4096).toString("hex"), 0];

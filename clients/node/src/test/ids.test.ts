@@ -42,12 +42,17 @@ test("an id calls no clock that a test has mocked", (t) => {
   );
 });
 
-for (const [name, time] of [
-  ["stands still", [1, 999_999_999]],
-  ["returns nothing", undefined],
-] as const) {
+const MOCKS: Record<string, unknown> = {
+  "stands still": () => [1, 999_999_999],
+  "returns nothing": () => undefined,
+  "has only bigint": { bigint: () => 5n },
+};
+
+for (const [name, mock] of Object.entries(MOCKS)) {
   test(`ids differ if a clock that was mocked before the import ${name}`, async (t) => {
-    t.mock.method(process, "hrtime", () => time);
+    const { hrtime } = process;
+    Object.assign(process, { hrtime: mock });
+    t.after(() => Object.assign(process, { hrtime }));
     const ids = Array.from({ length: 200 }, await loadCopy(name));
     assert.equal(new Set(ids.filter((id) => ID.test(id))).size, ids.length);
   });
