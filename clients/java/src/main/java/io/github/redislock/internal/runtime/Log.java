@@ -57,7 +57,7 @@ public final class Log {
             warnNow(
                     "lock \"" + escape(key) + "\" may have two holders on one thread",
                     "a ForkJoinPool runs this task inside the wait of another. Lock on another"
-                        + " executor, such as a fixed pool, or use acquireAsync");
+                            + " executor, such as a fixed pool, or use acquireAsync");
         } catch (RuntimeException ignored) {
             // A broken log handler must not refuse the reentry.
         }
