@@ -3,7 +3,6 @@ package io.github.redislock;
 import static io.github.redislock.ServerProcess.waitUntil;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -99,7 +98,9 @@ class ForkJoinWorkersTest {
                             return Thread.interrupted();
                         });
         interrupt(stopsPool);
-        assertFalse(waiter.get());
+        boolean isStillInterrupted = waiter.get();
+        // On JDK 17, each worker that leaves a stopped pool interrupts the others again.
+        assertTrue(stopsPool || !isStillInterrupted);
     }
 
     private void assertGetsTheLockOnTheOnlyWorker(RedisLock wanted) throws Exception {
