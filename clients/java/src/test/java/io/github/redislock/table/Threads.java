@@ -6,6 +6,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ForkJoinPool;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
@@ -56,16 +57,26 @@ final class Threads {
     private List<Object> waits() {
         List<Object> waits = new ArrayList<>();
         for (Thread thread : threads) {
+            // Read the flag first: a thread that wakes up clears it only after its blocker.
+            Object blocker = thread.isInterrupted() ? null : LockSupport.getBlocker(thread);
             if (!thread.isAlive()) {
                 waits.add(thread);
-            } else if (!thread.isInterrupted()
-                    && LockSupport.getBlocker(thread) instanceof ForkJoinPool.ManagedBlocker wait
-                    && !wait.isReleasable()) {
-                waits.add(wait);
+            } else if (isStillBlocking(blocker)) {
+                waits.add(blocker);
             } else {
                 return null; // NOPMD: an empty list means that there are no threads
             }
         }
         return waits;
+    }
+
+    /** The package waits on a latch, whose count shows only in the text of its synchronizer. */
+    private static boolean isStillBlocking(Object blocker) {
+        if (blocker instanceof ForkJoinPool.ManagedBlocker wait) {
+            return !wait.isReleasable();
+        }
+        return blocker != null
+                && CountDownLatch.class.equals(blocker.getClass().getEnclosingClass())
+                && blocker.toString().contains("[State = 1,");
     }
 }
