@@ -218,7 +218,7 @@ const ID_LENGTH = 32;
 /** Random hexadecimal digits for many ids. They are made in bulk, since `randomBytes` is slow. */
 let digits = "";
 let used = 0;
-/** How many of an id's digits are mixed with the clock. More would not fit a small integer. */
+/** How many of an id's digits come from the clock. */
 const CLOCK_DIGITS = 7;
 /**
  * The clock as it was at import, so that ids use up no values of a test's later mock. An earlier
@@ -232,10 +232,24 @@ export function randomId(): string {
   used += ID_LENGTH;
   // Processes that were restored from one snapshot have the same digits, and the server would give
   // them all the same grant. Calling `randomBytes` for each id would not be enough, because a
-  // machine's snapshot includes the generator. So mix in the clock's nanoseconds.
-  const split = used - CLOCK_DIGITS;
-  const mixed = (Number.parseInt(digits.slice(split, used), 16) ^ (hrtime()?.[1] ?? 0)) & 0xfffffff;
-  return digits.slice(used - ID_LENGTH, split) + mixed.toString(16).padStart(CLOCK_DIGITS, "0");
+  // machine's snapshot includes the generator. So the id ends with the clock's nanoseconds.
+  const time = hrtime()?.[1] ?? 0;
+  // `toString(16)` would slow a free lock measurably.
+  const end = String.fromCharCode(
+    hexDigit(time >> 24),
+    hexDigit(time >> 20),
+    hexDigit(time >> 16),
+    hexDigit(time >> 12),
+    hexDigit(time >> 8),
+    hexDigit(time >> 4),
+    hexDigit(time),
+  );
+  return digits.slice(used - ID_LENGTH, used - CLOCK_DIGITS) + end;
+}
+
+/** Returns the character code of the number's last hexadecimal digit. */
+function hexDigit(number: number): number {
+  return "0123456789abcdef".charCodeAt(number & 15);
 }
 
 let processName: string | undefined;
