@@ -9,6 +9,9 @@ use lock::private_key;
 use std::ffi::OsString;
 use std::path::Path;
 
+/// The length of a PEM line, and of the shortest key in base64.
+const PEM_LINE: usize = 64;
+
 pub(crate) fn parse(words: &[OsString]) -> Result<Arguments, Error> {
     let arguments: Arguments = parse_as(words)?;
     ensure_nothing_is_overridden(words)?;
@@ -36,11 +39,15 @@ fn without_key(error: Error, words: &[OsString]) -> Error {
         error.kind(),
         ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand
     );
+    // A lock's name can look as random as the last line of a key, but a key also has a whole line.
+    let has_whole_line = words.iter().any(|word| {
+        let word = word.to_string_lossy();
+        word.len() >= PEM_LINE && may_have_key(&word)
+    });
     let is_of_key = |word: String| {
         // The shell splits an unquoted key into words, and the stray one can be too short to recognise.
         let is_rest_of_key = is_stray && !word.starts_with('-') && has_key_text(words);
-        // A URL's password looks as random as a key.
-        is_rest_of_key || private_key::may_be_in(&word) && !word.contains("://")
+        is_rest_of_key || has_whole_line && may_have_key(&word)
     };
     let quoted = [
         ContextKind::InvalidArg,
@@ -58,6 +65,15 @@ fn without_key(error: Error, words: &[OsString]) -> Error {
         );
     }
     error
+}
+
+/// Whether `word` looks like a private key. A URL's password looks as random, so it does not count.
+fn may_have_key(word: &str) -> bool {
+    let after_password = word
+        .split_once("://")
+        .filter(|(scheme, _)| scheme.bytes().all(|byte| byte.is_ascii_alphabetic()))
+        .and_then(|(_, rest)| rest.split_once(['@', '?']));
+    private_key::may_be_in(after_password.map_or(word, |(_, rest)| rest))
 }
 
 /// Whether the value of a TLS option looks like a private key, and is not the path of a file.

@@ -135,6 +135,22 @@ fn key_text_on_the_command_line_is_in_no_error() {
 }
 
 #[test]
+fn key_text_in_a_stray_argument_is_in_no_error() {
+    let dir = certified();
+    for key in PrivateKey::of_each_kind() {
+        let escaped = key.pem.replace('\n', "\\n");
+        for text in key.texts().into_iter().chain([
+            format!("{}# issued by https://ca.invalid", key.pem),
+            format!("rediss://127.0.0.1?ssl_keyfile={escaped}&user=a@b"),
+            format!(r#"{{"url":"https://ca.invalid","key":"{escaped}","by":"a@ca.invalid"}}"#),
+        ]) {
+            let mut list = with_files(&dir, "redis-lock list");
+            assert_hides(&key, list.arg(text), 64, TEXT);
+        }
+    }
+}
+
+#[test]
 fn ordinary_mistakes_are_still_quoted_and_a_file_may_have_any_name() {
     const RANDOM: &str = "q7Zr2Xk9Lm4Tn8Vw3Yp6Hs1Jg5Ku0Nx7Rz2Wm9Qt4Gv8";
     let dir = certified();
@@ -145,6 +161,9 @@ fn ordinary_mistakes_are_still_quoted_and_a_file_may_have_any_name() {
     with_files(&dir, &format!("redis-lock show {RANDOM} --nope")).fails(64, "'--nope'");
     with_files(&dir, &format!("redis-lock run --ttl 5x job echo {RANDOM}")).fails(64, "'5x'");
     with_files(&dir, &format!("redis-lock show {RANDOM} extra")).fails(64, "'extra'");
+    for line in ["", "list ", "release job --token "] {
+        with_files(&dir, &format!("redis-lock {line}lock:{RANDOM}")).fails(64, RANDOM);
+    }
     let url = format!("redis://:{RANDOM}@127.0.0.1:{}", free_port());
     with_files(&dir, &format!("redis-lock list -u {url} extra")).fails(64, "'extra'");
     with_files(&dir, &format!("redis-lock list {url}")).fails(64, "unexpected argument");
