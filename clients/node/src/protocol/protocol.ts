@@ -3,6 +3,7 @@
 
 import { randomBytes } from "node:crypto";
 import { hostname } from "node:os";
+import { performance } from "node:perf_hooks";
 import { inspect } from "node:util";
 import { LockError, messageOf } from "./errors.js";
 
@@ -221,11 +222,10 @@ let used = 0;
 /** How many of an id's digits come from the clock. */
 const CLOCK_DIGITS = 7;
 /**
- * The clock as it was at import, so that ids use up no values of a test's later mock. An earlier
- * mock may have only `bigint`, or return nothing.
+ * `duration` is the process's age. Unlike `hrtime` or `now`, it uses up no values of an
+ * application's mock of the time. A mock of the whole `performance` object may lack `nodeTiming`.
  */
-const hrtime: () => [number, number] | undefined =
-  typeof process.hrtime === "function" ? process.hrtime : () => undefined;
+const timing: { duration: number } | undefined = performance.nodeTiming;
 
 export function randomId(): string {
   if (used === digits.length) [digits, used] = [randomBytes(4096).toString("hex"), 0];
@@ -233,7 +233,7 @@ export function randomId(): string {
   // Processes that were restored from one snapshot have the same digits, and the server would give
   // them all the same grant. Calling `randomBytes` for each id would not be enough, because a
   // machine's snapshot includes the generator. So the id ends with the clock's nanoseconds.
-  const time = hrtime()?.[1] ?? 0;
+  const time = (timing?.duration ?? 0) * 1e6;
   // `toString(16)` would slow a free lock measurably.
   const end = String.fromCharCode(
     hexDigit(time >> 24),

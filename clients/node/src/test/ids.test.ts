@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import crypto from "node:crypto";
 import { syncBuiltinESMExports } from "node:module";
+import perfHooks from "node:perf_hooks";
 import { test } from "node:test";
 import { randomId } from "../protocol/protocol.js";
 
@@ -29,31 +30,31 @@ test("copies of a process with the same random bytes get different ids", async (
   assert.notEqual(first, second);
 });
 
-test("an id calls no clock that a test has mocked", (t) => {
+test("an id calls no clock that a test has mocked, before or after the import", async (t) => {
   const clocks = [
+    t.mock.method(process.hrtime, "bigint"),
     t.mock.method(process, "hrtime"),
+    t.mock.method(process, "uptime"),
     t.mock.method(Date, "now"),
     t.mock.method(performance, "now"),
   ];
-  randomId();
+  const makers = [randomId, await loadCopy("mocked")];
+  for (const clock of clocks) clock.mock.resetCalls();
+  for (const makeId of makers) makeId();
   assert.deepEqual(
     clocks.map((clock) => clock.mock.callCount()),
-    [0, 0, 0],
+    [0, 0, 0, 0, 0],
   );
 });
 
-const MOCKS: Record<string, unknown> = {
-  "stands still": () => [1, 999_999_999],
-  "returns nothing": () => undefined,
-  "has only bigint": { bigint: () => 5n },
-};
-
-for (const [name, mock] of Object.entries(MOCKS)) {
-  test(`ids differ if a clock that was mocked before the import ${name}`, async (t) => {
-    const { hrtime } = process;
-    Object.assign(process, { hrtime: mock });
-    t.after(() => Object.assign(process, { hrtime }));
-    const ids = Array.from({ length: 200 }, await loadCopy(name));
-    assert.equal(new Set(ids.filter((id) => ID.test(id))).size, ids.length);
-  });
-}
+test("ids differ if a mock of performance lacks nodeTiming", async (t) => {
+  const { performance } = perfHooks;
+  const install = (value: object) => {
+    Object.assign(perfHooks, { performance: value });
+    syncBuiltinESMExports();
+  };
+  install({ now: () => 5 });
+  t.after(() => install(performance));
+  const ids = Array.from({ length: 200 }, await loadCopy("without-timing"));
+  assert.equal(new Set(ids.filter((id) => ID.test(id))).size, ids.length);
+});
