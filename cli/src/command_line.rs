@@ -11,6 +11,8 @@ use std::path::Path;
 
 /// The length of a PEM line, and of the shortest key in base64.
 const PEM_LINE: usize = 64;
+/// A shorter word beside a key is taken for a typo, and not for the key's last line.
+const LAST_LINE: usize = 16;
 
 pub(crate) fn parse(words: &[OsString]) -> Result<Arguments, Error> {
     let arguments: Arguments = parse_as(words)?;
@@ -39,15 +41,12 @@ fn without_key(error: Error, words: &[OsString]) -> Error {
         error.kind(),
         ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand
     );
-    // A lock's name can look as random as the last line of a key, but a key also has a whole line.
-    let has_whole_line = words.iter().any(|word| {
-        let word = word.to_string_lossy();
-        word.len() >= PEM_LINE && may_have_key(&word)
-    });
+    let is_beside_key = words.iter().any(|word| has_key(&word.to_string_lossy()));
     let is_of_key = |word: String| {
         // The shell splits an unquoted key into words, and the stray one can be too short to recognise.
+        let is_later_line = is_beside_key && word.len() >= LAST_LINE && word.chars().all(is_base64);
         let is_rest_of_key = is_stray && !word.starts_with('-') && has_key_text(words);
-        is_rest_of_key || has_whole_line && may_have_key(&word)
+        is_later_line || is_rest_of_key || has_key(&word)
     };
     let quoted = [
         ContextKind::InvalidArg,
@@ -67,13 +66,16 @@ fn without_key(error: Error, words: &[OsString]) -> Error {
     error
 }
 
-/// Whether `word` looks like a private key. A URL's password looks as random, so it does not count.
-fn may_have_key(word: &str) -> bool {
-    let after_password = word
-        .split_once("://")
-        .filter(|(scheme, _)| scheme.bytes().all(|byte| byte.is_ascii_alphabetic()))
-        .and_then(|(_, rest)| rest.split_once(['@', '?']));
-    private_key::may_be_in(after_password.map_or(word, |(_, rest)| rest))
+/// Whether `word` has a key's frame or a whole line of one. Names of locks and passwords can be as random as a key,
+/// but are seldom as long.
+fn has_key(word: &str) -> bool {
+    let mut runs = word.split(|char| !is_base64(char));
+    (word.contains("-----") || runs.any(|run| run.len() >= PEM_LINE))
+        && private_key::may_be_in(word)
+}
+
+fn is_base64(char: char) -> bool {
+    char.is_ascii_alphanumeric() || "+/=".contains(char)
 }
 
 /// Whether the value of a TLS option looks like a private key, and is not the path of a file.

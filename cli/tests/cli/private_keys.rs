@@ -147,6 +147,13 @@ fn key_text_in_a_stray_argument_is_in_no_error() {
             let mut list = with_files(&dir, "redis-lock list");
             assert_hides(&key, list.arg(text), 64, TEXT);
         }
+        // A key's last line need not look random.
+        let first_line = key.pem.lines().nth(1).unwrap();
+        let mut show = with_files(
+            &dir,
+            &format!("redis-lock show {first_line} lastlineofthekey"),
+        );
+        assert_hides(&key, &mut show, 64, TEXT);
     }
 }
 
@@ -161,8 +168,16 @@ fn ordinary_mistakes_are_still_quoted_and_a_file_may_have_any_name() {
     with_files(&dir, &format!("redis-lock show {RANDOM} --nope")).fails(64, "'--nope'");
     with_files(&dir, &format!("redis-lock run --ttl 5x job echo {RANDOM}")).fails(64, "'5x'");
     with_files(&dir, &format!("redis-lock show {RANDOM} extra")).fails(64, "'extra'");
+    let name = format!("lock:checkout:session:{RANDOM}");
     for line in ["", "list ", "release job --token "] {
-        with_files(&dir, &format!("redis-lock {line}lock:{RANDOM}")).fails(64, RANDOM);
+        with_files(&dir, &format!("redis-lock {line}{name}")).fails(64, &name);
+    }
+    with_files(&dir, &format!("redis-lock show {RANDOM}{RANDOM} extra")).fails(64, "'extra'");
+    for url in [
+        format!("redis+sentinel://default:{RANDOM}@127.0.0.1"),
+        format!("redis://127.0.0.1:6379?password={RANDOM}"),
+    ] {
+        with_files(&dir, &format!("redis-lock list {url}")).fails(64, "unexpected argument");
     }
     let url = format!("redis://:{RANDOM}@127.0.0.1:{}", free_port());
     with_files(&dir, &format!("redis-lock list -u {url} extra")).fails(64, "'extra'");
