@@ -9,8 +9,8 @@ use lock::private_key;
 use std::ffi::OsString;
 use std::path::Path;
 
-/// The length of a PEM line, and of the shortest key in base64.
-const PEM_LINE: usize = 64;
+/// The shortest whole line of a key in base64. PEM wraps at 64 bytes, and Ruby at 60.
+const WHOLE_LINE: usize = 60;
 /// A shorter word beside a key is taken for a typo, and not for the key's last line.
 const LAST_LINE: usize = 16;
 
@@ -44,7 +44,7 @@ fn without_key(error: Error, words: &[OsString]) -> Error {
     let is_beside_key = words.iter().any(|word| has_key(&word.to_string_lossy()));
     let is_of_key = |word: String| {
         // The shell splits an unquoted key into words, and the stray one can be too short to recognise.
-        let is_later_line = is_beside_key && word.len() >= LAST_LINE && word.chars().all(is_base64);
+        let is_later_line = is_beside_key && has_base64(&word, LAST_LINE);
         let is_rest_of_key = is_stray && !word.starts_with('-') && has_key_text(words);
         is_later_line || is_rest_of_key || has_key(&word)
     };
@@ -69,13 +69,13 @@ fn without_key(error: Error, words: &[OsString]) -> Error {
 /// Whether `word` has a key's frame or a whole line of one. Names of locks and passwords can be as random as a key,
 /// but are seldom as long.
 fn has_key(word: &str) -> bool {
-    let mut runs = word.split(|char| !is_base64(char));
-    (word.contains("-----") || runs.any(|run| run.len() >= PEM_LINE))
-        && private_key::may_be_in(word)
+    (word.contains("-----") || has_base64(word, WHOLE_LINE)) && private_key::may_be_in(word)
 }
 
-fn is_base64(char: char) -> bool {
-    char.is_ascii_alphanumeric() || "+/=".contains(char)
+/// Whether `word` has `length` bytes of base64 in a row.
+fn has_base64(word: &str, length: usize) -> bool {
+    word.split(|char: char| !char.is_ascii_alphanumeric() && !"+/=".contains(char))
+        .any(|run| run.len() >= length)
 }
 
 /// Whether the value of a TLS option looks like a private key, and is not the path of a file.

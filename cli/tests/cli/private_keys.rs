@@ -138,8 +138,10 @@ fn key_text_on_the_command_line_is_in_no_error() {
 fn key_text_in_a_stray_argument_is_in_no_error() {
     let dir = certified();
     for key in PrivateKey::of_each_kind() {
+        let first_line = key.pem.lines().nth(1).unwrap();
         let escaped = key.pem.replace('\n', "\\n");
         for text in key.texts().into_iter().chain([
+            format!("{}\n{}", &first_line[..60], &first_line[60..]),
             format!("{}# issued by https://ca.invalid", key.pem),
             format!("rediss://127.0.0.1?ssl_keyfile={escaped}&user=a@b"),
             format!(r#"{{"url":"https://ca.invalid","key":"{escaped}","by":"a@ca.invalid"}}"#),
@@ -148,10 +150,9 @@ fn key_text_in_a_stray_argument_is_in_no_error() {
             assert_hides(&key, list.arg(text), 64, TEXT);
         }
         // A key's last line need not look random.
-        let first_line = key.pem.lines().nth(1).unwrap();
         let mut show = with_files(
             &dir,
-            &format!("redis-lock show {first_line} lastlineofthekey"),
+            &format!("redis-lock show {first_line} lastlineofthekey\r"),
         );
         assert_hides(&key, &mut show, 64, TEXT);
     }
