@@ -44,7 +44,8 @@ fn without_key(error: Error, words: &[OsString]) -> Error {
     let is_beside_key = words.iter().any(|word| has_key(&word.to_string_lossy()));
     let is_of_key = |word: String| {
         // The shell splits an unquoted key into words, and the stray one can be too short to recognise.
-        let is_later_line = is_beside_key && has_base64(&word, LAST_LINE);
+        let is_later_line =
+            is_beside_key && has_base64(&word, word.trim_end().len().max(LAST_LINE));
         let is_rest_of_key = is_stray && !word.starts_with('-') && has_key_text(words);
         is_later_line || is_rest_of_key || has_key(&word)
     };

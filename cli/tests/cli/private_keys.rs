@@ -173,7 +173,9 @@ fn ordinary_mistakes_are_still_quoted_and_a_file_may_have_any_name() {
     for line in ["", "list ", "release job --token "] {
         with_files(&dir, &format!("redis-lock {line}{name}")).fails(64, &name);
     }
-    with_files(&dir, &format!("redis-lock show {RANDOM}{RANDOM} extra")).fails(64, "'extra'");
+    for stray in ["extra", "/var/run/redis/redis.sock"] {
+        with_files(&dir, &format!("redis-lock show {RANDOM}{RANDOM} {stray}")).fails(64, stray);
+    }
     for url in [
         format!("redis+sentinel://default:{RANDOM}@127.0.0.1"),
         format!("redis://127.0.0.1:6379?password={RANDOM}"),
