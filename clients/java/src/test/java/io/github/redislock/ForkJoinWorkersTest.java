@@ -31,6 +31,7 @@ class ForkJoinWorkersTest {
     private final RedisLock lock = locks.get("k");
     private final LockHandle held = lock.tryAcquire().orElseThrow();
     private final List<Thread> workers = new CopyOnWriteArrayList<>();
+    private final List<Thread> interrupted = new CopyOnWriteArrayList<>();
     private ForkJoinPool pool = new ForkJoinPool(1, this::newWorker, null, false);
 
     @AfterEach
@@ -110,12 +111,14 @@ class ForkJoinWorkersTest {
         assertEquals(1, workers.size());
     }
 
-    private void interrupt(boolean stopsPool) {
+    private void interrupt(boolean stopsPool) throws Exception {
         if (stopsPool) {
             pool.shutdownNow();
         } else {
             workers.get(0).interrupt();
         }
+        // On JDK 21, shutdownNow can return first and leave the interrupts to an idle worker.
+        waitUntil("the worker is interrupted", () -> interrupted.contains(workers.get(0)));
     }
 
     /** Returns once the call is queued for the lock, and has parked or failed. */
@@ -133,7 +136,13 @@ class ForkJoinWorkersTest {
 
     private ForkJoinWorkerThread newWorker(ForkJoinPool owner) {
         ForkJoinWorkerThread worker =
-                ForkJoinPool.defaultForkJoinWorkerThreadFactory.newThread(owner);
+                new ForkJoinWorkerThread(owner) {
+                    @Override
+                    public void interrupt() {
+                        super.interrupt();
+                        interrupted.add(this);
+                    }
+                };
         workers.add(worker);
         return worker;
     }
