@@ -5,7 +5,7 @@ use crate::connect::{ALWAYS_VERIFIED, VISIBLE_PASSWORD};
 use clap::error::{ContextKind, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, Error, Parser};
-use lock::private_key;
+use pem_files::private_key;
 use std::ffi::OsString;
 use std::path::Path;
 

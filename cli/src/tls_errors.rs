@@ -1,7 +1,7 @@
 //! Translates TLS errors into readable advice. It matches on text, because rustls prints most
 //! causes as enum variant names, and redis-rs passes on only that text.
 
-use lock::private_key::{self, DAMAGED_PEM, TEXT_FOR_PATH};
+use pem_files::private_key::{self, TEXT_FOR_PATH};
 use std::borrow::Cow;
 
 /// The error text of redis-rs when rustls cannot use the `--cert` and `--key` files.
@@ -77,8 +77,8 @@ pub(crate) fn without_key(message: &str) -> Cow<'_, str> {
         return message.into();
     };
     let cause = match error.split_once(" at '") {
-        None => DAMAGED_PEM,
-        Some((_, path)) if private_key::may_be_in(path) => TEXT_FOR_PATH,
+        None => pem_files::Error::Damaged.to_string(),
+        Some((_, path)) if private_key::may_be_in(path) => TEXT_FOR_PATH.to_owned(),
         Some(_) => return message.into(),
     };
     format!("{before}the system's CA file, SSL_CERT_FILE or SSL_CERT_DIR: {cause}").into()

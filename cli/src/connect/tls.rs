@@ -1,10 +1,8 @@
 //! Reads the TLS certificate and key files. It parses them before redis-rs does, whose errors can quote a whole key.
 
 use crate::failure::{Failure, Result};
-use lock::private_key::{self, DAMAGED_PEM, TEXT_FOR_PATH};
+use pem_files::private_key::{self, TEXT_FOR_PATH};
 use redis::{ClientTlsConfig, TlsCertificates};
-use rustls::pki_types::pem::{self, PemObject};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -32,37 +30,32 @@ pub(super) fn certificates(
     }))
 }
 
-/// Reads a PEM file without its byte-order marks, which OpenSSL skips and `rustls` does not. Concatenated files can have
-/// one before each block.
+/// Reads a PEM file without its byte-order marks.
 pub(crate) fn read_pem(path: &Path) -> io::Result<Vec<u8>> {
-    let bytes = fs::read(path)?;
-    let lines = bytes.split_inclusive(|byte| *byte == b'\n');
-    let lines = lines.flat_map(|line| line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line));
-    Ok(lines.copied().collect())
+    Ok(pem_files::without_byte_order_marks(&fs::read(path)?))
 }
 
 fn read_certificates(path: &Path, role: &str) -> Result<Vec<u8>> {
     let bytes = read(path, role, "CERTIFICATE")?;
-    if CertificateDer::pem_slice_iter(&bytes).any(|certificate| certificate.is_err()) {
-        return Err(Failure::usage(DAMAGED_PEM).context(path.display()));
-    }
+    pem_files::parse_certificates(&bytes).map_err(|error| unparsed(path, error))?;
     Ok(bytes)
 }
 
 fn read_key(path: &Path) -> Result<Vec<u8>> {
     let bytes = read(path, "the client's key", "PRIVATE KEY")?;
-    let cause = match PrivateKeyDer::from_pem_slice(&bytes) {
-        Ok(_) => return Ok(bytes),
-        // The word is in the label of a PKCS #8 key, and in a header of an older one.
-        Err(_) if String::from_utf8_lossy(&bytes).contains("ENCRYPTED") => {
-            "the key has a passphrase, which is not supported"
+    pem_files::parse_key(&bytes).map_err(|error| unparsed(path, error))?;
+    Ok(bytes)
+}
+
+fn unparsed(path: &Path, error: pem_files::Error) -> Failure {
+    let cause = match error {
+        // `read` has seen a key's label, so the file does have a key.
+        pem_files::Error::NoKey => {
+            "its PEM format is damaged, or the key is of an unsupported kind".to_owned()
         }
-        Err(pem::Error::NoItemsFound) => {
-            "its PEM format is damaged, or the key is of an unsupported kind"
-        }
-        Err(_) => DAMAGED_PEM,
+        _ => error.to_string(),
     };
-    Err(Failure::usage(cause).context(path.display()))
+    Failure::usage(cause).context(path.display())
 }
 
 /// Reads a PEM file and checks that it has a `label` block. Without the check, a file that lacks certificates would be

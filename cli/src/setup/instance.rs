@@ -10,7 +10,7 @@ use crate::failure::{Failure, Result};
 use crate::host::{self, Process, Unit};
 use crate::reply::{list_field, text_field};
 use crate::text::shown;
-use lock::private_key::{self, TEXT_FOR_PATH};
+use pem_files::private_key::{self, TEXT_FOR_PATH};
 use std::fs::File;
 use std::path::{self, Path, PathBuf};
 

@@ -82,6 +82,10 @@ on_servers! {
 
         for name in encrypt_key(dir.path(), "own.key") {
             list(["own.crt", "own.crt", name]).fails(64, &format!("{name}: the key has a passphrase"));
+            for parts in [["own.crt", name], [name, "own.crt"]] {
+                fs::write(path(&dir, "both.pem"), parts.map(|part| fs::read(path(&dir, part)).unwrap()).concat()).unwrap();
+                list(["own.crt", "both.pem", "both.pem"]).fails(64, "both.pem: the key has a passphrase");
+            }
         }
         let key = fs::read_to_string(path(&dir, "own.key")).unwrap();
         fs::write(path(&dir, "labelled.key"), format!("NOT ENCRYPTED\n{key}")).unwrap();

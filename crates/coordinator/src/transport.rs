@@ -1,9 +1,8 @@
 //! A non-blocking TCP or TLS connection to a node.
 
-use lock::private_key::{self, DAMAGED_PEM, TEXT_FOR_PATH};
 use mio::net::TcpStream;
-use rustls::pki_types::pem::{self, PemObject};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use pem_files::private_key::{self, TEXT_FOR_PATH};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use socket2::SockRef;
 use std::fs;
@@ -61,32 +60,15 @@ impl Tls {
 }
 
 fn certificates(setting: &str, path: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    let read: Result<_, _> = CertificateDer::pem_slice_iter(&read_pem(setting, path)?).collect();
-    read.map_err(|error| unparsed(path, &error))
+    pem_files::parse_certificates(&read_pem(setting, path)?).map_err(|error| in_file(path, &error))
 }
 
 fn private_key(path: &str) -> Result<PrivateKeyDer<'static>, String> {
     let bytes = read_pem("quorum.tls-key-file", path)?;
-    PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| {
-        // The word is in the label of a PKCS #8 key, and in a header of an older one.
-        if String::from_utf8_lossy(&bytes).contains("ENCRYPTED") {
-            in_file(path, &"the key has a passphrase, which is not supported")
-        } else {
-            unparsed(path, &error)
-        }
-    })
+    pem_files::parse_key(&bytes).map_err(|error| in_file(path, &error))
 }
 
-/// Describes the parser's error, whose own text can quote a whole key.
-fn unparsed(path: &str, error: &pem::Error) -> String {
-    match error {
-        pem::Error::NoItemsFound => in_file(path, error),
-        _ => in_file(path, &DAMAGED_PEM),
-    }
-}
-
-/// Reads a PEM file without its byte-order marks, which OpenSSL skips and `rustls` does not. Concatenated files can have
-/// one before each block.
+/// Reads a PEM file without its byte-order marks. `setting` names the file if its path cannot be shown.
 fn read_pem(setting: &str, path: &str) -> Result<Vec<u8>, String> {
     let bytes = fs::read(path).map_err(|error| {
         if private_key::may_be_in(path) {
@@ -95,9 +77,7 @@ fn read_pem(setting: &str, path: &str) -> Result<Vec<u8>, String> {
             in_file(path, &pem::Error::Io(error))
         }
     })?;
-    let lines = bytes.split_inclusive(|byte| *byte == b'\n');
-    let lines = lines.flat_map(|line| line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line));
-    Ok(lines.copied().collect())
+    Ok(pem_files::without_byte_order_marks(&bytes))
 }
 
 fn in_file(path: &str, error: &impl std::fmt::Display) -> String {

@@ -34,7 +34,6 @@ pub mod monitor;
 pub mod name;
 mod owners;
 pub mod permits;
-pub mod private_key;
 pub mod queue;
 pub mod quiet;
 pub mod record;

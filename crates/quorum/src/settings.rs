@@ -79,7 +79,7 @@ pub fn parse_nodes(text: &str) -> Result<Vec<Address>, String> {
 /// Validates a list of nodes, and returns it in comma-separated form.
 pub fn normalize_nodes(text: &str) -> Result<String, String> {
     let nodes = parse_nodes(text).map_err(|error| {
-        if lock::private_key::may_be_in(text) {
+        if pem_files::private_key::may_be_in(text) {
             "host:port is needed, but this looks like the text of a key or certificate (not shown)"
                 .to_owned()
         } else {

@@ -5,9 +5,6 @@
 pub const TEXT_FOR_PATH: &str =
     "a file's path is needed, but this looks like the text of a key or certificate (not shown)";
 
-/// The cause that a message gives in place of the PEM parser's error, which can quote a whole key.
-pub const DAMAGED_PEM: &str = "its PEM format is damaged, for example by lost line breaks";
-
 /// Texts that occur at the start or end of a key.
 const MARKS: [&str; 11] = [
     // PEM's first and last lines, and their dashes in base64.
