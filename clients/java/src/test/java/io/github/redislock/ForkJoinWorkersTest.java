@@ -104,6 +104,19 @@ class ForkJoinWorkersTest {
         assertTrue(stopsPool || !isStillInterrupted);
     }
 
+    /** On JDK 25, a stopped pool refuses a managed block with an {@link InterruptedException}. */
+    @Test
+    void lockWaitsOnAPoolThatHasAlreadyStopped() throws Exception {
+        Future<String> waiter =
+                startWaiter(
+                        () -> {
+                            pool.shutdownNow();
+                            return lock.call(() -> "done");
+                        });
+        held.close();
+        assertEquals("done", waiter.get());
+    }
+
     private void assertGetsTheLockOnTheOnlyWorker(RedisLock wanted) throws Exception {
         Future<String> waiter = startWaiter(() -> wanted.call(() -> "done"));
         held.close();
