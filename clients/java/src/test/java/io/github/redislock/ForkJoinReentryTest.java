@@ -1,5 +1,6 @@
 package io.github.redislock;
 
+import io.github.redislock.internal.api.NestedTasks;
 import io.github.redislock.testing.MemoryServer;
 
 import org.junit.jupiter.api.Test;
@@ -7,24 +8,29 @@ import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 
+import java.lang.reflect.Field;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.ForkJoinTask;
 import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.Lock;
 import java.util.function.Supplier;
 import java.util.logging.Logger;
 import java.util.stream.IntStream;
 
 /**
- * The warning of a task that reenters a lock inside its holder's own wait. It is logged once per
- * process, so each case has its own JVM.
+ * The warning of a task that reenters a lock inside its holder's own wait. A process logs it at
+ * most once a minute, so each case has its own JVM.
  */
 @Timeout(120)
 class ForkJoinReentryTest {
     private static final String WARNING = "may have two holders on one thread";
+    private static final String CURE =
+            "Lock on another executor, such as a fixed pool, or use acquireAsync without join";
 
     @ParameterizedTest
     @CsvSource({
@@ -39,7 +45,18 @@ class ForkJoinReentryTest {
             child.assertExits(0);
             child.assertPrinted(rivals, "the rival entered");
             child.assertPrinted(1, WARNING);
-            child.assertPrinted(1, "Lock on another executor");
+            child.assertPrinted(1, "updates can be lost");
+            child.assertPrinted(1, CURE);
+        }
+    }
+
+    @ParameterizedTest
+    @CsvSource({"30, 1", "60, 2"})
+    void theWarningRepeatsAfterAMinute(String seconds, int warnings) throws Exception {
+        try (ChildJvm child = CommonPool.start(Program.class, "later", seconds)) {
+            child.assertExits(0);
+            child.assertPrinted(3, "the rival entered");
+            child.assertPrinted(warnings, WARNING);
         }
     }
 
@@ -78,21 +95,44 @@ class ForkJoinReentryTest {
         private Program() {}
 
         public static void main(String[] arguments) throws Exception {
-            CommonPool.call(Executors.callable(() -> run(arguments[0])));
+            CommonPool.call(Executors.callable(() -> run(arguments)));
             Runtime.getRuntime().halt(0);
         }
 
-        private static void run(String shape) {
+        private static void run(String... arguments) {
+            String shape = arguments[0];
             switch (shape) {
                 case "two rivals" -> IntStream.range(0, 2).forEach(round -> joinRival(LOCK, LOCK));
                 case "subtask" -> joinSubtaskThatForksRival();
                 case "nested holder" -> insideJoin(() -> joinRival(LOCK, LOCK));
                 case "several keys" -> joinRival(LOCK, LOCKS.getMultiLock(List.of("j", "k")));
                 case "reader in a writer" -> joinRival(SHARED.writeLock(), SHARED.readLock());
+                case "later" -> joinRivalsLater(Long.parseLong(arguments[1]));
                 case "broken log" -> withBrokenLog();
                 case "harmless" -> harmless();
                 case "cures" -> cures();
                 default -> throw new IllegalArgumentException(shape);
+            }
+        }
+
+        /** The second grant falls into the minute without warnings, and its rivals come later. */
+        private static void joinRivalsLater(long seconds) {
+            joinRival(LOCK, LOCK);
+            LOCK.lock();
+            nextWarning().addAndGet(-TimeUnit.SECONDS.toNanos(seconds));
+            insideJoin(rival(LOCK));
+            insideJoin(rival(LOCK));
+            LOCK.unlock();
+        }
+
+        /** Moving this time back spares the test a minute of waiting. */
+        private static AtomicLong nextWarning() {
+            try {
+                Field field = NestedTasks.class.getDeclaredField("NEXT_WARNING");
+                field.setAccessible(true);
+                return (AtomicLong) field.get(null);
+            } catch (ReflectiveOperationException failure) {
+                throw new IllegalStateException(failure);
             }
         }
 

@@ -5,7 +5,8 @@ import io.github.redislock.internal.runtime.Log;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ForkJoinPool;
 import java.util.concurrent.ForkJoinWorkerThread;
-import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.stream.Stream;
 
 /**
@@ -14,7 +15,8 @@ import java.util.stream.Stream;
  * {@code ReentrantLock}. Such a task has more waits on its stack than the holder had at the grant.
  */
 public final class NestedTasks {
-    private static final AtomicBoolean HAS_WARNED = new AtomicBoolean();
+    private static final long INTERVAL = TimeUnit.MINUTES.toNanos(1);
+    private static final AtomicLong NEXT_WARNING = new AtomicLong(System.nanoTime());
 
     private NestedTasks() {}
 
@@ -23,19 +25,20 @@ public final class NestedTasks {
      * Throwable} is cheaper than a stack walk, since it resolves its frames only when asked.
      */
     public static Throwable stackAtGrant() {
-        return Thread.currentThread() instanceof ForkJoinWorkerThread && !HAS_WARNED.get()
-                ? new Throwable()
-                : null;
+        return Thread.currentThread() instanceof ForkJoinWorkerThread ? new Throwable() : null;
     }
 
-    /** Warns once per process if the task that reenters a lock may not be its holder. */
+    /** Warns at most once a minute if the task that reenters a lock may not be its holder. */
     public static void checkReentry(String key, Throwable stackAtGrant) {
-        if (stackAtGrant == null || HAS_WARNED.get()) {
+        long due = NEXT_WARNING.get();
+        if (stackAtGrant == null || System.nanoTime() - due < 0) {
             return;
         }
         // Read both stacks in the same way, since a Throwable drops the outer frames of a deep one.
         long waits = waitsIn(new Throwable());
-        if (waits > 0 && waits > waitsIn(stackAtGrant) && !HAS_WARNED.getAndSet(true)) {
+        if (waits > 0
+                && waits > waitsIn(stackAtGrant)
+                && NEXT_WARNING.compareAndSet(due, System.nanoTime() + INTERVAL)) {
             Log.nestedTaskReentered(key);
         }
     }

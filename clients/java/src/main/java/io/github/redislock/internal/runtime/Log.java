@@ -56,8 +56,9 @@ public final class Log {
         try {
             warnNow(
                     "lock \"" + escape(key) + "\" may have two holders on one thread",
-                    "a ForkJoinPool runs this task inside the wait of another. Lock on another"
-                            + " executor, such as a fixed pool, or use acquireAsync");
+                    "a ForkJoinPool runs this task inside the wait of another, so updates can be"
+                            + " lost. Lock on another executor, such as a fixed pool, or use"
+                            + " acquireAsync without join");
         } catch (RuntimeException ignored) {
             // A broken log handler must not refuse the reentry.
         }
