@@ -366,7 +366,8 @@ async function main(): Promise<void> {
     if (request.op === "exit") {
       await operations.close();
       await operations.disconnect();
-      process.stdin.destroy();
+      // Deno goes on reading a stream that was only destroyed.
+      process.stdin.pause().destroy();
       return;
     }
     void operations[request.op](request)
@@ -376,4 +377,6 @@ async function main(): Promise<void> {
   process.exit();
 }
 
+// Bun 1.3 has no default listener that prints the package's warnings.
+if (process.listenerCount("warning") === 0) process.on("warning", console.error);
 await main();

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import crypto from "node:crypto";
 import { syncBuiltinESMExports } from "node:module";
 import perfHooks from "node:perf_hooks";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
 import { randomId } from "../protocol/protocol.js";
 
 const ID = /^[0-9a-f]{32}$/;
@@ -15,6 +15,17 @@ async function loadCopy(name: string): Promise<() => string> {
   return copy.randomId;
 }
 
+/** Replaces the `performance` of `node:perf_hooks` until the test ends. */
+function mockPerformance(t: TestContext, mock: object): void {
+  const { performance } = perfHooks;
+  const install = (value: object) => {
+    Object.assign(perfHooks, { performance: value });
+    syncBuiltinESMExports();
+  };
+  install(mock);
+  t.after(() => install(performance));
+}
+
 test("copies of a process with the same random bytes get different ids", async (t) => {
   const randomBytes = t.mock.method(crypto, "randomBytes", (size: number) => Buffer.alloc(size));
   syncBuiltinESMExports();
@@ -22,9 +33,10 @@ test("copies of a process with the same random bytes get different ids", async (
     randomBytes.mock.restore();
     syncBuiltinESMExports();
   });
-  const first = (await loadCopy("first"))();
-  const second = (await loadCopy("second"))();
-  assert.equal(randomBytes.mock.callCount(), 2);
+  // Copies of a snapshot share one import, and make their next ids from the same random digits.
+  const makeId = await loadCopy("snapshot");
+  const [first, second] = [makeId(), makeId()];
+  assert.equal(randomBytes.mock.callCount(), 1);
   assert.match(first, ID);
   assert.match(second, ID);
   assert.notEqual(first, second);
@@ -47,14 +59,25 @@ test("an id calls no clock that a test has mocked, before or after the import", 
   );
 });
 
-test("ids differ if a mock of performance lacks nodeTiming", async (t) => {
-  const { performance } = perfHooks;
-  const install = (value: object) => {
-    Object.assign(perfHooks, { performance: value });
-    syncBuiltinESMExports();
-  };
-  install({ now: () => 5 });
-  t.after(() => install(performance));
-  const ids = Array.from({ length: 200 }, await loadCopy("without-timing"));
-  assert.equal(new Set(ids.filter((id) => ID.test(id))).size, ids.length);
-});
+function notImplemented(): never {
+  throw new TypeError("not implemented");
+}
+
+const BROKEN_CLOCKS = {
+  "lacks nodeTiming": { now: () => 5 },
+  "throws at nodeTiming": Object.defineProperty({}, "nodeTiming", { get: notImplemented }),
+  // oven-sh/bun#23041
+  "throws at duration": {
+    nodeTiming: Object.defineProperty({}, "duration", { get: notImplemented }),
+  },
+  "has a bigint as duration": { nodeTiming: { duration: 5n } },
+  "has NaN as duration": { nodeTiming: { duration: Number.NaN } },
+};
+
+for (const [fault, mock] of Object.entries(BROKEN_CLOCKS)) {
+  test(`ids differ if performance ${fault}`, async (t) => {
+    mockPerformance(t, mock);
+    const ids = Array.from({ length: 200 }, await loadCopy(fault));
+    assert.equal(new Set(ids.filter((id) => ID.test(id))).size, ids.length);
+  });
+}
