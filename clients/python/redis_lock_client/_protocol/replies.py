@@ -25,6 +25,14 @@ _TTL_LIMIT = re.compile(r"max-ttl allows(?:: (\d{1,16}) ms)?")
 # fakeredis reports an unknown command in lower case. Some real servers do too, so a match only adds
 # a hint.
 _UNKNOWN_IN_LOWER_CASE = re.compile(r"unknown command ['`]lock\.")
+# `MasterNotFoundError` lists "client - error" for each Sentinel. In redis-py 6.3 to 7.3, a client
+# prints as `<Redis(<Pool(<Connection(settings)>)>)>`, with its password among the settings. No
+# value is quoted and a password may contain brackets, so match up to the last closing brackets
+# before the next client.
+_CLIENT_START = r"(?:<[\w.]+\(){3}"
+_SENTINEL_CLIENT = re.compile(rf"{_CLIENT_START}(?:(?!, {_CLIENT_START}).)*\)>\)>\)>(?= - )", re.S)
+_HOST = re.compile(r"[(,]host=([^,)]*)")
+_PORT = re.compile(r"[(,]port=([^,)]*)")
 _ANNOUNCEMENT = re.compile(rb"[^ ]+ (\d{1,19}) (\d{1,19})(?: |\Z)")
 
 
@@ -87,12 +95,18 @@ def explain(error: Exception) -> Exception:
 
 
 def describe(error: BaseException) -> str:
-    """Formats an error as one printable line for logs.
+    """Formats an error as one printable line for logs, without a Sentinel's password.
 
     `repr` would not do, because redis-py 8's errors omit their text there.
     """
-    text = f"{type(error).__name__}: {error}"
+    text = _SENTINEL_CLIENT.sub(_sentinel_address, f"{type(error).__name__}: {error}")
     return "".join(char if char.isprintable() else repr(char)[1:-1] for char in text)
+
+
+def _sentinel_address(client: re.Match[str]) -> str:
+    hosts, ports = _HOST.findall(client[0]), _PORT.findall(client[0])
+    # Of several matches, one is part of another setting, which may be the password.
+    return f"{hosts[0]}:{ports[0]}" if len(hosts) == len(ports) == 1 else "a Sentinel"
 
 
 def with_ttl(reason: str, ttl_ms: int) -> str:
