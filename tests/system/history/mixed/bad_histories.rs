@@ -576,6 +576,21 @@ fn checker_reports_lock_deleted_without_release_or_expiry() {
 }
 
 #[test]
+fn checker_accepts_removal_before_a_grant_only_if_the_share_expires_before_the_next_transaction() {
+    for (stall, expected) in [(1, Some(Rule::Lost)), (2, None)] {
+        let mut script = Script::new();
+        script.take("a", &[0], Mode::Shared);
+        script.pass(TTL - 2);
+        let next = script.ask("b", &[0], Mode::Shared, None);
+        script.event(What::Deleted { key: 0 });
+        script.grant(next);
+        script.pass(stall);
+        script.look(&[], false);
+        script.finds(expected);
+    }
+}
+
+#[test]
 fn checker_reports_share_removed_by_another_owners_release() {
     let mut script = Script::new();
     script.take("a", &[0], Mode::Shared);

@@ -780,7 +780,12 @@ impl<'h> Checker<'h> {
         running: Option<&mut Running>,
         rule: Rule,
     ) -> Checked {
-        let has_expired = self.high[at] >= hold.deadline;
+        // Redis 7.0 and `add_share` read the clock anew to remove a hold, so a grant's time is no upper bound for a
+        // removal in the grant's own transaction. Use the bound of the next transaction.
+        let events = &self.history.events;
+        let next = (at..events.len()).find(|next| events[*next].unit != events[at].unit);
+        let end = next.filter(|_| rule == Rule::Lost).unwrap_or(at);
+        let has_expired = self.high[end] >= hold.deadline;
         let grant = &self.grants[&hold.token];
         let was_missed = !grant.untold.is_empty() || self.may_be_returned(grant);
         let is_excused = has_expired || was_missed;
