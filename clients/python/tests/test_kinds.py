@@ -12,7 +12,7 @@ import pytest
 import redis
 import redis.asyncio
 
-from redis_lock_client import AsyncLock, Deadlock, Lock, LockError, LockLost, Quorum
+from redis_lock_client import AsyncLock, Deadlock, Lock, LockBusy, LockError, LockLost, Quorum
 from testkit import Server, temporary, wait_until
 from testkit.paths import MODULE
 
@@ -93,6 +93,40 @@ def test_holds_end_in_any_order(client):
 def test_a_reader_does_not_reenter_as_a_writer(client):
     with Lock(client, "k", shared=True, reentrant=True):
         assert not Lock(client, "k", reentrant=True).try_acquire()
+
+
+@pytest.mark.parametrize("kind", [{"shared": True}, {"limit": 2}])
+@pytest.mark.parametrize("reentrant", [True, False])
+def test_nested_readers_pass_a_waiting_writer_only_if_reentrant(client, kind, reentrant):
+    """ORESoftware/live-mutex#94"""
+    write = Lock(client, "k")(lambda: "written")
+    with ThreadPoolExecutor(1) as pool, Lock(client, "k", reentrant=reentrant, **kind) as outer:
+        writer = pool.submit(write)
+        wait_until("the writer waits", lambda: outer.inspect().waiters)
+        # Without `wait`, the inner block that is not reentrant would hang.
+        inner = Lock(client, "k", reentrant=reentrant, wait=None if reentrant else 0.2, **kind)
+        with contextlib.nullcontext() if reentrant else pytest.raises(LockBusy), inner:
+            assert inner.token == outer.token
+        assert not writer.done()
+    assert writer.result() == "written"
+
+
+@pytest.mark.parametrize("kind", [{"shared": True}, {"limit": 2}])
+def test_nested_reentrant_readers_in_one_task_pass_a_waiting_writer(server, kind):
+    async def main():
+        client = redis.asyncio.Redis(port=server.port)
+        write = AsyncLock(client, "k")(asyncio.sleep)
+        async with AsyncLock(client, "k", reentrant=True, **kind) as outer:
+            writer = asyncio.create_task(write(0))
+            await asyncio.to_thread(
+                wait_until, "the writer waits", lambda: server.lock("k")["waiters"]
+            )
+            async with AsyncLock(client, "k", reentrant=True, **kind) as inner:
+                assert inner.token == outer.token
+            assert not writer.done()
+        await writer
+
+    asyncio.run(asyncio.wait_for(main(), 60))
 
 
 def test_the_same_name_of_another_tenant_is_no_reentry(server):
