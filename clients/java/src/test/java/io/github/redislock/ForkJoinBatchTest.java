@@ -58,7 +58,7 @@ class ForkJoinBatchTest {
     private static void exitAfter(Executable program) {
         try {
             program.execute();
-        } catch (Throwable failure) {
+        } catch (Throwable failure) { // NOPMD: a failed assertion must end the JVM too
             failure.printStackTrace();
             Runtime.getRuntime().halt(1);
         }

@@ -129,7 +129,7 @@ class ForkJoinReentryTest {
         private static AtomicLong nextWarning() {
             try {
                 Field field = NestedTasks.class.getDeclaredField("NEXT_WARNING");
-                field.setAccessible(true);
+                field.setAccessible(true); // NOPMD: the package has no way to set this time
                 return (AtomicLong) field.get(null);
             } catch (ReflectiveOperationException failure) {
                 throw new IllegalStateException(failure);
