@@ -87,6 +87,21 @@ def test_a_waiters_warning_names_a_sentinel_without_its_password(closed_ports, k
     assert PASSWORD not in caplog.text
 
 
+def test_the_event_of_a_failed_acquisition_prints_without_the_password(
+    closed_ports, request, monkeypatch
+):
+    # The errors of later versions omit their text from `repr`.
+    monkeypatch.setattr(MasterNotFoundError, "__repr__", Exception.__repr__)
+    events = []
+    request.addfinalizer(add_listener(events.append))
+    with pytest.raises(MasterNotFoundError, match=PASSWORD):
+        Lock(client_of(closed_ports), "k", failover_timeout=2).try_acquire()
+    [event] = events
+    assert str(event).startswith("AcquisitionEnded(key='k', outcome='error', seconds=")
+    assert "Connection refused" in str(event)
+    assert PASSWORD not in str(event)
+
+
 def test_the_warning_event_and_error_of_a_loss_hide_the_password(request, caplog):
     events = []
     request.addfinalizer(add_listener(events.append))

@@ -8,7 +8,7 @@ from typing import Literal
 
 from .._errors import logger
 from .._protocol.commands import Name
-from .._protocol.replies import describe
+from .._protocol.replies import describe, without_sentinel_settings
 from .._runtime.base import Runtime
 from .._runtime.dispatcher import dispatcher, flush_at_exit
 from .._runtime.threads import call_after_exit_handlers
@@ -35,6 +35,11 @@ class AcquisitionEnded:
     seconds: float
     token: int | None
     error: BaseException | None
+
+    def __repr__(self) -> str:
+        # Listeners log whole events, and the `repr` of `error` can have a Sentinel's password.
+        fields = ", ".join(f"{name}={value!r}" for name, value in vars(self).items())
+        return without_sentinel_settings(f"{type(self).__qualname__}({fields})")
 
 
 @dataclass(frozen=True)

@@ -99,8 +99,13 @@ def describe(error: BaseException) -> str:
 
     `repr` would not do, because redis-py 8's errors omit their text there.
     """
-    text = _SENTINEL_CLIENT.sub(_sentinel_address, f"{type(error).__name__}: {error}")
+    text = without_sentinel_settings(f"{type(error).__name__}: {error}")
     return "".join(char if char.isprintable() else repr(char)[1:-1] for char in text)
+
+
+def without_sentinel_settings(text: str) -> str:
+    """Replaces each Sentinel's client in the text of a `MasterNotFoundError` by its address."""
+    return _SENTINEL_CLIENT.sub(_sentinel_address, text)
 
 
 def _sentinel_address(client: re.Match[str]) -> str:
