@@ -8,10 +8,13 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.redislock.driver.Application;
 import io.github.redislock.driver.Settings;
+import io.github.redislock.internal.runtime.SpareWorkersProgram;
 import io.github.redislock.testing.MemoryServer;
 
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.condition.EnabledForJreRange;
+import org.junit.jupiter.api.condition.JRE;
 import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
@@ -47,6 +50,35 @@ class ForkJoinBatchTest {
         try (ChildJvm child = CommonPool.start(Crowd.class)) {
             child.assertExits(0);
         }
+    }
+
+    @Test
+    void idleWorkersOfAnEarlierBurstCauseNoPause() throws Exception {
+        try (ChildJvm child = CommonPool.start(SpareWorkersProgram.class)) {
+            assertScarceOnlyInTheBurst(child);
+        }
+    }
+
+    /** Later JDKs have no security manager. */
+    @Test
+    @EnabledForJreRange(max = JRE.JAVA_21)
+    void workersWithoutPermissionsCanWait() throws Exception {
+        try (ChildJvm child =
+                new ChildJvm(
+                        System.getProperty("java.class.path"),
+                        "-Djava.security.manager",
+                        SpareWorkersProgram.class.getName())) {
+            assertScarceOnlyInTheBurst(child);
+        }
+    }
+
+    private static void assertScarceOnlyInTheBurst(ChildJvm child) throws Exception {
+        child.assertExits(0);
+        child.assertPrinted(1, "scarce before the burst: false");
+        child.assertPrinted(1, "scarce in the burst: true");
+        child.assertPrinted(1, "scarce for another thread: false");
+        child.assertPrinted(1, "scarce after the burst: false");
+        child.assertPrinted(1, "workers are kept: true");
     }
 
     private static CompletableFuture<Void> all(int count, IntFunction<CompletableFuture<?>> start) {
