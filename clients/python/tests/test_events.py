@@ -17,6 +17,7 @@ import redis
 import redis.asyncio
 
 from redis_lock_client import (
+    AcquisitionEnded,
     AsyncLock,
     Lock,
     LockError,
@@ -81,6 +82,14 @@ def raising(error, outcome):
 def example(page, word):
     blocks = re.findall(r"```python\n(.*?)```", (PACKAGE / page).read_text(), re.DOTALL)
     return next(block for block in blocks if word in block)
+
+
+def test_an_event_prints_if_its_error_refers_to_it():
+    event = AcquisitionEnded("k", "error", 0.5, None, ValueError())
+    event.error.args = (event,)
+    assert repr(event) == (
+        "AcquisitionEnded(key='k', outcome='error', seconds=0.5, token=None, error=ValueError(...))"
+    )
 
 
 def test_each_way_to_lock_calls_the_listener_on_the_caller(client, heard):

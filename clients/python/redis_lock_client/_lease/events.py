@@ -2,6 +2,7 @@
 
 import functools
 import inspect
+import reprlib
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Literal
@@ -36,6 +37,7 @@ class AcquisitionEnded:
     token: int | None
     error: BaseException | None
 
+    @reprlib.recursive_repr()
     def __repr__(self) -> str:
         # Listeners log whole events, and the `repr` of `error` can have a Sentinel's password.
         fields = ", ".join(f"{name}={value!r}" for name, value in vars(self).items())
