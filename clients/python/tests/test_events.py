@@ -92,6 +92,19 @@ def test_an_event_prints_if_its_error_refers_to_it():
     )
 
 
+def test_an_event_of_a_subclass_prints_only_its_fields():
+    class Timed(AcquisitionEnded):
+        @functools.cached_property
+        def milliseconds(self):
+            return self.seconds * 1000
+
+    event = Timed("k", "granted", 0.5, 7, None)
+    assert event.milliseconds == 500
+    assert repr(event).endswith(
+        "Timed(key='k', outcome='granted', seconds=0.5, token=7, error=None)"
+    )
+
+
 def test_each_way_to_lock_calls_the_listener_on_the_caller(client, heard):
     # From the second lock on, the caller sends its own requests.
     for key in "first", "direct":

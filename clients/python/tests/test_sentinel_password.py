@@ -4,6 +4,7 @@ redis-py 6.3 to 7.3 puts that password into `MasterNotFoundError`. The long run 
 """
 
 import asyncio
+import pprint
 import socket
 from concurrent.futures import ThreadPoolExecutor
 
@@ -14,6 +15,7 @@ from redis.asyncio.retry import Retry as AsyncRetry
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 from redis.sentinel import MasterNotFoundError
+from rich.pretty import pretty_repr
 
 from redis_lock_client import AsyncLock, HoldEnded, Lock, LockLost, add_listener, close
 from redis_lock_client._protocol.replies import describe
@@ -98,8 +100,9 @@ def test_the_event_of_a_failed_acquisition_prints_without_the_password(
         Lock(client_of(closed_ports), "k", failover_timeout=2).try_acquire()
     [event] = events
     assert str(event).startswith("AcquisitionEnded(key='k', outcome='error', seconds=")
-    assert "Connection refused" in str(event)
-    assert PASSWORD not in str(event)
+    for text in (str(event), pprint.pformat(event), pretty_repr(event)):
+        assert "Connection refused" in text
+        assert PASSWORD not in text
 
 
 def test_the_warning_event_and_error_of_a_loss_hide_the_password(request, caplog):

@@ -4,7 +4,7 @@ import functools
 import inspect
 import reprlib
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from typing import Literal
 
 from .._errors import logger
@@ -37,11 +37,16 @@ class AcquisitionEnded:
     token: int | None
     error: BaseException | None
 
-    @reprlib.recursive_repr()
     def __repr__(self) -> str:
         # Listeners log whole events, and the `repr` of `error` can have a Sentinel's password.
-        fields = ", ".join(f"{name}={value!r}" for name, value in vars(self).items())
-        return without_sentinel_settings(f"{type(self).__qualname__}({fields})")
+        return without_sentinel_settings(self._format())
+
+    # rich would take a `__repr__` with this decorator for a generated one, and bypass it.
+    @reprlib.recursive_repr()
+    def _format(self) -> str:
+        names = (field.name for field in fields(AcquisitionEnded))
+        values = ", ".join(f"{name}={getattr(self, name)!r}" for name in names)
+        return f"{type(self).__qualname__}({values})"
 
 
 @dataclass(frozen=True)
