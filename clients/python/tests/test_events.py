@@ -94,6 +94,8 @@ def test_an_event_prints_if_its_error_refers_to_it():
 
 def test_an_event_of_a_subclass_prints_only_its_fields():
     class Timed(AcquisitionEnded):
+        _format = "{key} took {seconds} s"
+
         @functools.cached_property
         def milliseconds(self):
             return self.seconds * 1000

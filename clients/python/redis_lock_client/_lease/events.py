@@ -39,11 +39,11 @@ class AcquisitionEnded:
 
     def __repr__(self) -> str:
         # Listeners log whole events, and the `repr` of `error` can have a Sentinel's password.
-        return without_sentinel_settings(self._format())
+        return without_sentinel_settings(self.__format_fields())
 
     # rich would take a `__repr__` with this decorator for a generated one, and bypass it.
     @reprlib.recursive_repr()
-    def _format(self) -> str:
+    def __format_fields(self) -> str:
         names = (field.name for field in fields(AcquisitionEnded))
         values = ", ".join(f"{name}={getattr(self, name)!r}" for name in names)
         return f"{type(self).__qualname__}({values})"
