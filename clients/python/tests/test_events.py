@@ -92,8 +92,9 @@ def test_an_event_prints_if_its_error_refers_to_it():
     )
 
 
-def test_an_event_of_a_subclass_prints_only_its_fields():
+def test_an_event_prints_without_the_attributes_of_its_subclass():
     class Timed(AcquisitionEnded):
+        # A subclass's private names must not replace a method that `repr` calls.
         _format = "{key} took {seconds} s"
 
         @functools.cached_property
