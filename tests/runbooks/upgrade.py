@@ -16,7 +16,7 @@ PATIENT = {"max_ttl_ms": 600000, "timeout_s": 30}
 
 # The last release whose failovers have no proof, and the last of all.
 WITHOUT_PROOFS = "0.1.1"
-LAST = "0.1.18"
+LAST = "0.1.19"
 CURRENT = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 
 

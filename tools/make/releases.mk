@@ -22,6 +22,7 @@ COMMIT_0.1.15 := b295735
 COMMIT_0.1.16 := c150f9e
 COMMIT_0.1.17 := 719debb
 COMMIT_0.1.18 := 1beb166
+COMMIT_0.1.19 := c850fe8
 commit = $(or $(COMMIT_$(1)),$(1))
 
 # The module of a release, a tag or a commit. tar -m makes the sources newer than what cargo has built from another one.
@@ -60,8 +61,8 @@ $(RELEASES)/0.1.4.deb: | $(RELEASES)/0.1.4-source
 
 # A quorum is upgraded from the first release. A primary and its replica are from each, unless BEFORE=v1.2.3 names one.
 FIRST := 0.1.0
-LAST := 0.1.18
-BEFORE ?= 0.1.0 0.1.1 0.1.2 0.1.3 0.1.4 0.1.5 0.1.6 0.1.7 0.1.8 0.1.9 0.1.10 0.1.11 0.1.12 0.1.13 0.1.14 0.1.15 0.1.16 0.1.17 0.1.18
+LAST := 0.1.19
+BEFORE ?= 0.1.0 0.1.1 0.1.2 0.1.3 0.1.4 0.1.5 0.1.6 0.1.7 0.1.8 0.1.9 0.1.10 0.1.11 0.1.12 0.1.13 0.1.14 0.1.15 0.1.16 0.1.17 0.1.18 0.1.19
 upgrade_from = REDIS_LOCK_MODULE_BEFORE="$(abspath $(RELEASES))/$(1)/$(LIBRARY)" scripts/test server -k upgrades_and_roll_backs $(call on,full)
 test-upgrade: export REDIS_LOCK_MODULE_FIRST = $(abspath $(RELEASES))/$(FIRST)/$(LIBRARY)
 test-upgrade: export REDIS_LOCK_MODULE_0_1_3 = $(abspath $(RELEASES))/0.1.3/$(LIBRARY)
