@@ -6,7 +6,10 @@ redis-py 6.3 to 7.3 puts that password into `MasterNotFoundError`. The long run 
 import asyncio
 import pprint
 import socket
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 import redis
@@ -119,3 +122,21 @@ def test_the_warning_event_and_error_of_a_loss_hide_the_password(request, caplog
     for text in (str(loss.value), events[-1].cause, caplog.text):
         assert "No master found" in text
         assert PASSWORD not in text
+
+
+PRINT_ODD_KEY = """
+import sys
+from redis_lock_client import AcquisitionEnded
+from redis_lock_client._protocol.replies import describe
+
+key = sys.argv[1] * (1_000_000 // len(sys.argv[1]))
+assert describe(ValueError(key)) == f"ValueError: {key}"
+assert str(AcquisitionEnded(key, "error", 0.0, None, ValueError(key))).count(key) == 2
+"""
+
+
+@pytest.mark.parametrize("part", ["<a(", "<a(<b(<c()>)>)>", ", <a(<b(<c(", "<a.b"])
+def test_an_event_or_error_with_a_megabyte_key_that_resembles_a_client_prints_unchanged(part):
+    # A slow match would hold the GIL for many minutes, so only another process can be bounded.
+    command = [sys.executable, "-c", PRINT_ODD_KEY, part]
+    subprocess.run(command, cwd=Path(__file__).parents[1], check=True, timeout=60)
