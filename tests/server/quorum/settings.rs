@@ -174,6 +174,22 @@ on_every_server! {
         }
     }
 
+    fn coordinator_does_not_repeat_quorum_password_if_a_node_lacks_hello(flavour) needs(plaintext, own_config) {
+        let node = Server::build(flavour).aof().config("rename-command HELLO", "").start();
+        let coordinator = Server::start(flavour);
+        set(&coordinator, "quorum.node-timeout", "60000");
+        set(&coordinator, "quorum.password", "open-sesame");
+        set(&coordinator, "quorum.nodes", &address(&node));
+        let refusal = ask(&coordinator, "o");
+        assert_eq!(refusal.error_code(), Some("NOQUORUM"), "{refusal:?}");
+        let info = coordinator.call("LOCK.QINFO k");
+        wait_until("the log to name the command", || coordinator.log().contains("'HELLO'"));
+        for text in [format!("{refusal:?}"), format!("{info:?}"), coordinator.log()] {
+            assert!(text.contains("unknown command") && text.contains("HELLO"), "{text}");
+            assert!(!text.contains("open-sesame"), "{text}");
+        }
+    }
+
     fn coordinator_acl_user_needs_only_lock_node_and_lock_info(flavour) needs(plaintext) {
         let quorum = Quorum::start(flavour, 3);
         for node in quorum.iter() {
