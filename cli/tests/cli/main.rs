@@ -29,6 +29,7 @@ mod private_keys;
 mod protected_mode;
 mod replica_cycles;
 mod replicas;
+mod resp3;
 #[cfg(target_os = "linux")]
 mod run;
 #[cfg(target_os = "linux")]
