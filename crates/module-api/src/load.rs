@@ -9,6 +9,7 @@ use super::library::check_is_current;
 use super::module::Module;
 use super::notifications::free_pending;
 use super::panic::{guard, install_hook, remove_hook};
+use super::replicas::free_handshakes;
 use super::spec::{add_category, register};
 use super::state::{Shared, with_state};
 use super::string::free_constants;
@@ -115,6 +116,7 @@ fn clean_up<M: Module>() {
     guard(|| with_state::<M, _>(|shared| *shared = Shared::default()));
     guard(free_pending);
     guard(free_expired);
+    guard(free_handshakes);
     free_constants();
     remove_hook();
 }

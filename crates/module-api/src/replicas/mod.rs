@@ -56,13 +56,18 @@ impl SyncRequests {
             self.0.start::<ForModule<M>>(ctx);
         } else {
             self.0.stop(ctx);
-            HANDSHAKES.0.replace(Handshakes::NONE);
+            free_handshakes();
         }
     }
 }
 
 /// The command filter's state. It is reset when the filter is unregistered.
 static HANDSHAKES: MainThread<RefCell<Handshakes>> = MainThread(RefCell::new(Handshakes::NONE));
+
+/// Call this only when the filter ends, since forgetting a handshake earlier could overlook a replica.
+pub(crate) fn free_handshakes() {
+    HANDSHAKES.0.replace(Handshakes::NONE);
+}
 
 struct ForModule<M>(PhantomData<M>);
 
