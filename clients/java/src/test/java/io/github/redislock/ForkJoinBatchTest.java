@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.redislock.driver.Application;
 import io.github.redislock.driver.Settings;
+import io.github.redislock.internal.runtime.PausesProgram;
 import io.github.redislock.internal.runtime.SpareWorkersProgram;
 import io.github.redislock.testing.MemoryServer;
 
@@ -55,7 +56,14 @@ class ForkJoinBatchTest {
     @Test
     void idleWorkersOfAnEarlierBurstCauseNoPause() throws Exception {
         try (ChildJvm child = CommonPool.start(SpareWorkersProgram.class)) {
-            assertScarceOnlyInTheBurst(child);
+            assertTrueOnlyInTheBurst("scarce", child);
+        }
+    }
+
+    @Test
+    void aWaitPausesOnlyWhileWorkersAreScarce() throws Exception {
+        try (ChildJvm child = CommonPool.start(PausesProgram.class)) {
+            assertTrueOnlyInTheBurst("pauses", child);
         }
     }
 
@@ -68,16 +76,16 @@ class ForkJoinBatchTest {
                         System.getProperty("java.class.path"),
                         "-Djava.security.manager",
                         SpareWorkersProgram.class.getName())) {
-            assertScarceOnlyInTheBurst(child);
+            assertTrueOnlyInTheBurst("scarce", child);
         }
     }
 
-    private static void assertScarceOnlyInTheBurst(ChildJvm child) throws Exception {
+    private static void assertTrueOnlyInTheBurst(String label, ChildJvm child) throws Exception {
         child.assertExits(0);
-        child.assertPrinted(1, "scarce before the burst: false");
-        child.assertPrinted(1, "scarce in the burst: true");
-        child.assertPrinted(1, "scarce for another thread: false");
-        child.assertPrinted(1, "scarce after the burst: false");
+        child.assertPrinted(1, label + " before the burst: false");
+        child.assertPrinted(1, label + " in the burst: true");
+        child.assertPrinted(1, label + " for another thread: false");
+        child.assertPrinted(1, label + " after the burst: false");
         child.assertPrinted(1, "workers are kept: true");
     }
 
