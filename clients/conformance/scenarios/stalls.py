@@ -22,6 +22,8 @@ from .steps import (
 )
 
 OUTAGE = "cannot reach the server, still waiting"
+# Jedis reports a connection that the server has closed as "Unexpected end of stream."
+NETWORK_FAILURE = "refused|connect|closed|end of stream|reset|time.?d?.?out|pipe"
 
 
 @scenario()
@@ -94,7 +96,7 @@ def logs_each_outage(trial, servers, is_waiting):
         time.sleep(SLACK_S)
         assert len(outages(trial)) == count, outages(trial)
         cause = outages(trial)[-1].partition(OUTAGE)[2]
-        assert re.search("refused|connect|closed|reset|time.?d?.?out|pipe", cause, re.I), cause
+        assert re.search(NETWORK_FAILURE, cause, re.I), cause
         for server in servers:
             server.start_again()
         wait_until("they wait again", is_waiting)
