@@ -110,6 +110,8 @@ class Scripts(unittest.TestCase):
         self.assert_refuses("make test", FEDORA | {"kill": None}, "dnf install procps-ng \n")
 
     def test_a_closed_terminal_leaves_nothing_behind(self):
+        # Under nohup, the script would inherit an ignored SIGHUP. `exec` resets a handled one.
+        self.addCleanup(signal.signal, signal.SIGHUP, signal.signal(signal.SIGHUP, lambda *_: None))
         apt = "[[ $* != *install* ]] || { echo installing; exec sleep 60; }"
         process = self.start("make test", {"tmux": None, "apt-get": apt})
         self.assertIn("installing\n", process.stdout)
