@@ -18,7 +18,7 @@ mod witness;
 pub(crate) use options::Options;
 
 use crate::connect::{TIMEOUT, Target};
-use crate::failure::{Failure, Result, report, status};
+use crate::failure::{Failure, Result, report, status, without_login};
 use job::{Ending, Job};
 use nix::sys::signal::Signal;
 use redis_lock_client::{Error, LockGuard, Locks};
@@ -36,7 +36,7 @@ pub(crate) fn run(target: &Target, options: &Options) -> Result<u8> {
     let runtime = runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    warnings::show();
+    warnings::show(&options.key);
     let mut signals = Signals::default();
     let outcome = runtime.block_on(async {
         let start = Instant::now();
@@ -146,7 +146,7 @@ async fn release(lock: LockGuard, options: &Options, timing: Timing) -> Result<(
     let cause = match timeout_at(deadline.into(), lock.release()).await {
         Ok(Ok(())) => return Ok(()),
         Ok(Err(Error::Lost)) => return Err(lost()),
-        Ok(Err(error)) => error.to_string(),
+        Ok(Err(error)) => without_login(&error.to_string()),
         Err(_) => {
             last_failure.map_or_else(|| "no reply in time".to_owned(), |last| last.to_string())
         }

@@ -1,13 +1,15 @@
 //! Prints the client library's warnings, such as an outage during a wait.
 
-use crate::failure::report;
+use crate::failure::{report, without_login};
 use log::{LevelFilter, Log, Metadata, Record};
 use std::fmt::Display;
 use std::sync::Once;
 
 const OUTAGE: &str = "cannot reach the server, still waiting: ";
 
-struct Warnings;
+struct Warnings {
+    key: String,
+}
 
 impl Log for Warnings {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
@@ -22,7 +24,7 @@ impl Log for Warnings {
         if record.target() == "redis_lock_client::key_check" {
             report_endless_key(record.args());
         } else if self.enabled(record.metadata()) {
-            let warning = record.args().to_string();
+            let warning = without_login_after_key(&record.args().to_string(), &self.key);
             report(as_refusal(&warning).unwrap_or(warning));
         }
     }
@@ -30,8 +32,9 @@ impl Log for Warnings {
     fn flush(&self) {}
 }
 
-pub(super) fn show() {
-    if log::set_logger(&Warnings).is_ok() {
+pub(super) fn show(key: &str) {
+    let key = key.to_owned();
+    if log::set_logger(Box::leak(Box::new(Warnings { key }))).is_ok() {
         log::set_max_level(LevelFilter::Warn);
     }
 }
@@ -41,6 +44,15 @@ pub(super) fn show() {
 pub(super) fn report_endless_key(warning: impl Display) {
     static REPORTED: Once = Once::new();
     REPORTED.call_once(|| report(warning));
+}
+
+/// Applies [`without_login`] to a warning, but not to the key with which a warning about the lock begins.
+fn without_login_after_key(warning: &str, key: &str) -> String {
+    let subject = format!("lock {key:?}");
+    match warning.strip_prefix(&subject) {
+        Some(rest) => subject + &without_login(rest),
+        None => without_login(warning),
+    }
 }
 
 /// Rewords the client library's "cannot reach the server" warning if its cause is recognised as an error reply.
@@ -64,6 +76,16 @@ fn as_refusal(warning: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_warning_keeps_its_key_and_loses_the_login() {
+        let key = "unknown command 'HELLO', with args";
+        let cause = format!("{key} beginning with: '3' 'AUTH' 'default' 'swordfish' ");
+        for start in [&format!("lock {key:?} was lost: "), OUTAGE] {
+            let warning = without_login_after_key(&format!("{start}{cause}"), key);
+            assert_eq!(warning, format!("{start}unknown command 'HELLO'"));
+        }
+    }
 
     #[test]
     fn as_refusal_matches_error_replies_but_not_connection_failures() {
