@@ -45,6 +45,10 @@ impl<'a> Scene<'a> {
             "redis quorum" => quorum_of(3, flavour),
             _ => vec![Server::start(flavour)],
         };
+        // An example shows the slow log, which must not include the set-up, such as a replica's `PSYNC`.
+        for server in &servers {
+            assert_eq!(server.call("SLOWLOG RESET"), "OK");
+        }
         Self::on(servers, language != "redis")
     }
 
