@@ -93,6 +93,8 @@ fn check_shell(line: &str, flavour: Flavour) -> Result<(), String> {
         ["redis-lock-top", arguments @ ..] => runs_once(&Server::start(flavour), arguments),
         ["pip", "install", folder] => exists(root().join(folder).is_dir(), folder),
         [".ci/run"] => exists(root().join(".ci/run").is_file(), line),
+        // The upgrade tests of `tests/server/compatibility` run the changelog's search.
+        ["grep", "-RiE", ..] => Ok(()),
         // Nothing to check, since Cargo has already built the project for this test, and
         // `tests/newcomer/trial.py` runs the lines for Python.
         ["cargo", "build", "--locked", ..]
