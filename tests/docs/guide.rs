@@ -85,11 +85,8 @@ fn the_index_lists_every_page_by_its_file_name() {
         if is_elsewhere || name == "README.md" || path.extension().is_none_or(|end| end != "md") {
             continue;
         }
-        // A page that has moved can leave a signpost in `docs`. The index then lists only the new place.
-        let places = [Path::new("operate"), Path::new("reference")].map(|folder| folder.join(path));
-        let is_listed = |path: &Path| index.contains(&format!("[{name}]({})", path.display()));
         assert!(
-            is_listed(path) || places.iter().any(|place| is_listed(place)),
+            index.contains(&format!("[{name}]({})", path.display())),
             "{INDEX} lacks {}",
             path.display()
         );

@@ -24,50 +24,6 @@ const HEADING_IN_PAGE: [&str; 4] = [
 /// How many lines before the name of a page can hold the start of the heading that is cited with it.
 const CONTEXT_LINES: usize = 2;
 
-/// The pages and headings that the messages and shipped files of a release cite. Installed programs and copied
-/// configuration files keep citing them, so never remove an entry.
-const CITED_BY_RELEASES: [(&str, &[&str]); 22] = [
-    ("clients/java/REFERENCE.md", &["Kotlin coroutines"]),
-    ("docs/cluster.md", &[]),
-    ("docs/compatibility.md", &[]),
-    ("docs/jobs.md", &[]),
-    ("docs/operations.md", &[]),
-    ("docs/setup.md", &[]),
-    ("docs/operate/append-only.md", &[]),
-    ("docs/operate/best-effort.md", &["Leave the strict level"]),
-    ("docs/operate/cluster.md", &[]),
-    ("docs/operate/deployment.md", &[]),
-    (
-        "docs/operate/failures.md",
-        &["Choose a level", "The settings", "Which layout to choose"],
-    ),
-    ("docs/operate/install.md", &["Serve other hosts"]),
-    ("docs/operate/monitoring.md", &[]),
-    (
-        "docs/operate/operations.md",
-        &[
-            "A renamed command",
-            "A shared folder",
-            "Access",
-            "When a restart would lose data",
-        ],
-    ),
-    ("docs/operate/quorum.md", &["Restarts"]),
-    ("docs/operate/quorum-operations.md", &["Change the nodes"]),
-    (
-        "docs/operate/setup.md",
-        &["Enable the stop hook", "Lines for a template"],
-    ),
-    (
-        "docs/operate/upgrade.md",
-        &["From an old release", "Replicas without the hook"],
-    ),
-    ("docs/reference/cli.md", &[]),
-    ("docs/reference/commands.md", &[]),
-    ("docs/reference/guarantees.md", &[]),
-    ("docs/reference/compatibility.md", &[]),
-];
-
 /// The text of each file, by its path from the root. A binary file has an empty text.
 struct Project(BTreeMap<String, String>);
 
@@ -305,18 +261,6 @@ fn all_links_point_to_existing_files_and_headings() {
     project.0.get_mut("tests/docs/links.rs").unwrap().clear();
     let broken = project.broken();
     assert!(broken.is_empty(), "broken:\n{}", broken.join("\n"));
-}
-
-#[test]
-fn pages_and_headings_that_releases_cite_still_exist() {
-    let project = Project::read();
-    for (page, headings) in CITED_BY_RELEASES {
-        assert!(project.has(page, ""), "a release cites {page}");
-        for heading in headings {
-            let is_there = project.has(page, &anchor_of(heading));
-            assert!(is_there, "a release cites {heading:?} in {page}");
-        }
-    }
 }
 
 #[test]

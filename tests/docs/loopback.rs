@@ -13,10 +13,8 @@ const REACHING_OUT: [&str; 7] = [
     "slaveof",
 ];
 
-/// Whether `word` is `quorum.nodes`, or its deprecated form as a setting or as an argument of the module.
 fn is_list_of_nodes(word: &str) -> bool {
-    let word = word.to_ascii_lowercase();
-    word == "quorum.nodes" || word.ends_with("quorum-nodes")
+    word.eq_ignore_ascii_case("quorum.nodes")
 }
 
 fn reaches_out(word: &str) -> bool {
@@ -35,8 +33,7 @@ pub(crate) fn setting(name: &str, value: &str) -> Result<String, String> {
         let nodes: Result<Vec<_>, _> = (1..).zip(nodes).map(replace).collect();
         return Ok(nodes?.join(","));
     }
-    let has_nodes = |word: &str| is_list_of_nodes(word.trim_matches('"'));
-    if reaches_out(name) || value.split(' ').any(has_nodes) {
+    if reaches_out(name) {
         return Err(format!("{name} {value} could make the server connect"));
     }
     Ok(value.to_owned())
@@ -53,17 +50,15 @@ pub(crate) fn check_command(command: &Words) -> Result<(), String> {
 
 #[test]
 fn hosts_in_example_settings_are_replaced_by_loopback_or_refused() {
-    for name in ["quorum.nodes", "lock.quorum-nodes"] {
-        let nodes = setting(name, "\"192.168.0.1:7000, a.example:6379 [fd00::1]:2\"");
-        assert_eq!(nodes.unwrap(), "127.0.0.1:1,127.0.0.2:1,127.0.0.3:1");
-    }
+    let hosts = "\"192.168.0.1:7000, a.example:6379 [fd00::1]:2\"";
+    let nodes = setting("quorum.nodes", hosts);
+    assert_eq!(nodes.unwrap(), "127.0.0.1:1,127.0.0.2:1,127.0.0.3:1");
     assert_eq!(setting("appendonly", "yes").unwrap(), "yes");
     for (name, value) in [
         ("quorum.nodes", "a.example"),
         ("replicaof", "10.0.0.2 6379"),
         ("SLAVEOF", "primary 6379"),
         ("include", "other.conf"),
-        ("loadmodule", "/libredis_lock.so quorum-nodes a:1"),
     ] {
         assert!(setting(name, value).is_err(), "{name}");
     }

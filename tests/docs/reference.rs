@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use testkit::{Server, is_deprecated, on_every_server};
+use testkit::{Server, on_every_server};
 
 use crate::pages::{Page, blocks_in};
 
@@ -69,15 +69,14 @@ on_every_server! {
         }
     }
 
-    /// `docs/operate/operations.md` lists the modules' settings with their defaults, and their `INFO` fields. Deprecated names
-    /// are exempt.
+    /// `docs/operate/operations.md` lists the modules' settings with their defaults, and their `INFO` fields.
     fn operations_page_lists_every_setting_and_info_field(flavour) {
         let server = Server::start(flavour);
         let text = Page::read("docs/operate/operations.md").text;
 
         let settings = server.call("CONFIG GET lock.* quorum.*");
         assert!(!settings.items().is_empty());
-        for setting in settings.items().chunks(2).filter(|pair| !is_deprecated(pair[0].as_text())) {
+        for setting in settings.items().chunks(2) {
             let default = match setting[1].as_text() {
                 "" => "empty",
                 value => value,
@@ -87,7 +86,7 @@ on_every_server! {
         }
 
         let figures = server.info("lock").into_iter().chain(server.info("quorum"));
-        for (figure, _) in figures.filter(|(name, _)| !is_deprecated(name)) {
+        for (figure, _) in figures {
             let (_, name) = figure.split_once('_').unwrap();
             if let Some((histogram, bound)) = name.split_once("_le_") {
                 assert!(text.contains(&format!("`{histogram}_le_N`")) && text.contains(&format!("`{bound}`")), "{figure}");
