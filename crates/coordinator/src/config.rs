@@ -1,10 +1,10 @@
 //! The settings of the module.
 
 use super::clients::Clients;
-use module_api::Setting;
-use quorum::settings::{
+use crate::settings::{
     MAX_TIME_MS, NODE_TIMEOUT_MS, RETRY_DELAY_MS, RETRY_JITTER_MS, normalize_nodes,
 };
+use module_api::Setting;
 
 /// The largest value that the waiter limits accept. It exceeds any realistic number of connections.
 const MAX_WAITERS: i64 = 10_000_000;

@@ -4,8 +4,8 @@ use super::coordinator::{Coordinator, LogLine, Pending, Tag};
 use super::job::{Job, Number};
 use super::link::{Host, Link, Login};
 use super::requests::notification_of;
+use crate::settings::{Settings, parse_nodes};
 use lock::time::{MonotonicMicros, UnixMicros};
-use quorum::settings::{Settings, parse_nodes};
 use std::os::fd::RawFd;
 use std::rc::Rc;
 

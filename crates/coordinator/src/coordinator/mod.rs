@@ -37,6 +37,7 @@ pub(crate) use tag::Tag;
 
 use super::job::{Done, Number};
 use super::link::{Outbound, Sent};
+use crate::settings::{Address, Settings};
 use backlog::Backlog;
 use lock::fence::Token;
 use lock::time::{MonotonicMicros, UnixMicros};
@@ -45,7 +46,6 @@ use quorum::clock::Clock;
 use quorum::health::Health;
 use quorum::node::CHANNEL;
 use quorum::round::Nodes;
-use quorum::settings::{Address, Settings};
 use running::{RoundId, Running};
 use std::collections::{BTreeSet, HashMap};
 use std::mem;

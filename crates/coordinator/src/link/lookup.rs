@@ -2,7 +2,7 @@
 
 use super::super::transport::{Tls, TlsFiles};
 use super::host::Host;
-use quorum::settings::Address;
+use crate::settings::Address;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::os::fd::{AsRawFd, RawFd};

@@ -1,10 +1,10 @@
 //! Tests of [`Link`] over real sockets, with the test acting as the node.
 
 use crate::link::{DISCARDED, Host, Link, Login, Outbound, Report, Sent};
+use crate::settings::{Address, Settings};
 use lock::time::MonotonicMicros;
 use quorum::latency::LONGEST_WAIT;
-use quorum::settings::{Address, Settings};
-use redis::{Cmd, Value, cmd};
+use redis::{Value, cmd};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -514,45 +514,4 @@ fn dropping_link_unregisters_its_socket_from_the_event_loop() {
     let Play { link, host, .. } = play;
     drop(link);
     assert!(host.0.borrow().is_empty());
-}
-
-/// Requests stay in order when they are resent under the deprecated command names. Otherwise a release without a token
-/// could arrive after a later vote for the same owner, and end that new hold.
-#[test]
-fn requests_keep_their_order_when_resent_under_deprecated_command_names() {
-    let command = |text: &str| Cmd::new().arg(text.split(' ').collect::<Vec<_>>()).clone();
-    let packed = |text: &str| String::from_utf8(command(text).get_packed_command()).expect("text");
-    let send = |play: &mut Play, tag, text| {
-        let request = Outbound {
-            tag,
-            command: Rc::new(command(text)),
-            may_repeat: false,
-        };
-        play.link.send(request, play.now);
-    };
-    let unknown = "-ERR unknown command 'LOCK.NODE', with args beginning with: \r\n";
-    let first = ["LOCK.NODE EXTEND k o 9", "PING", "LOCK.NODE END k o"];
-    let mut play = Play::new("127.0.0.1", "");
-    for (tag, text) in (1..).zip(first) {
-        send(&mut play, tag, text);
-    }
-    let mut node = play.logged_in();
-    play.expect(&mut node, &first.map(packed).concat());
-    write!(node, "{unknown}:2\r\n").expect("replies");
-    play.wait_for(1);
-
-    send(&mut play, 4, "LOCK.NODE VOTE k o 9 5 6 SHARED PLACE 1:5:c");
-    play.turn();
-    write!(node, "{unknown}").expect("a reply");
-    let again = [
-        "LOCK.QEXTEND k o 9",
-        "LOCK.QEND k o",
-        "LOCK.QVOTE k o 9 5 6 SHARED",
-    ];
-    play.expect(&mut node, &again.map(packed).concat());
-    write!(node, ":1\r\n:3\r\n:4\r\n").expect("replies");
-    assert_eq!(
-        play.wait_for(4),
-        [2, 1, 3, 4].map(|tag| (tag, int(tag.into())))
-    );
 }

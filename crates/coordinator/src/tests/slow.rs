@@ -4,12 +4,12 @@
 use crate::coordinator::{Coordinator, Tag};
 use crate::job::{Finished, Job, Number, Task};
 use crate::link::{Report, Sent};
+use crate::settings::{Settings, parse_nodes};
 use lock::engine::Timeout;
 use lock::lease::Ttl;
 use lock::time::{MonotonicMicros, UnixMicros};
 use quorum::info::{State, state};
 use quorum::round::Outcome;
-use quorum::settings::{Settings, parse_nodes};
 use redis::{Arg, Value};
 use std::collections::BTreeMap;
 

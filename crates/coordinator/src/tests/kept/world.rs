@@ -5,12 +5,12 @@ use super::server::{Command, Output, Server};
 use crate::coordinator::{Coordinator, LogLine, Tag};
 use crate::job::{Finished, Job, Number, Task};
 use crate::link::{DISCARDED, Report, Sent};
+use crate::settings::{Address, Settings};
 use lock::engine::Timeout;
 use lock::fence::Token;
 use lock::lease::Ttl;
 use lock::time::{MonotonicMicros, Now, UnixMicros};
 use quorum::round::Outcome;
-use quorum::settings::{Address, Settings};
 use redis::Arg;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
