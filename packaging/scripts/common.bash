@@ -31,15 +31,12 @@ refuse_usage() {
 }
 
 # Sets `operands`, and passes the script's own options to its function `set_option NAME VALUE`.
-# `switches` lists those that take no value.
-switches=()
 parse() {
   operands=()
   while (($#)); do
     case $1 in
       -h | --help) show_help && exit ;;
       -*)
-        if [[ " ${switches[*]-} " == *" $1 "* ]]; then set -- "$1" yes "${@:2}"; fi
         (($# > 1)) || refuse_usage "$1 is unknown, or needs a value"
         if [ "$1" = --timeout ]; then
           need_number "$1" "$2"
