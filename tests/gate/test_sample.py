@@ -18,8 +18,8 @@ sys.path.insert(0, str(ROOT / "clients/conformance"))
 import run as conformance
 from scenarios import SCENARIOS, Load, Reach
 
-# An old release, and a server that only the long run fetches.
-NEEDS_OF_THE_LONG_RUN = {"first_release", "preload_file"}
+# The release that the stage `upgrade` loads, and a server that only the long run fetches.
+NEEDS_MET_ELSEWHERE = {"last_release", "preload_file"}
 
 
 @cache
@@ -42,7 +42,7 @@ class RustSuites(unittest.TestCase):
     def test_every_test_runs(self):
         binaries = build(list(SUITES), release=False)
         tests = {test for binary in binaries for test in list_tests(binary)}
-        wanted = {stem_of(test) for test in tests if not needs_of(test) & NEEDS_OF_THE_LONG_RUN}
+        wanted = {stem_of(test) for test in tests if not needs_of(test) & NEEDS_MET_ELSEWHERE}
         self.assertEqual(wanted - {*selected_by("test"), *selected_by("test-sample")}, set())
 
     def test_a_test_has_one_pairing_and_always_the_same(self):
@@ -57,7 +57,7 @@ class RustSuites(unittest.TestCase):
 
 class Scenarios(unittest.TestCase):
     def setUp(self):
-        options = {"long": False, "together": False, "only": None, "old_module": None}
+        options = {"long": False, "together": False, "only": None}
         options = argparse.Namespace(selectors=[], sample=True, **options)
         self.targets = conformance.select_targets(options)
         self.runs = conformance.select_runs(self.targets, options)

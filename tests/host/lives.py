@@ -262,20 +262,15 @@ def load_with_replicas(everybody):
 
 
 def sentinel(options, has_tls):
-    """Without TLS, the hosts begin with the earlier module. With it, they get append-only files."""
+    """Without TLS, the hosts begin with the last release's module. With it, they get append-only files."""
     with readers(options, 3, has_tls) as everybody:
         start_under_sentinel(everybody)
         for reader in everybody:
-            install_and_restart_no_server(reader, options.package)
-            # The earlier command lacks `setup`.
-            reader.host.shell("sudo cp /usr/bin/redis-lock /usr/local/bin")
-            if not has_tls:
-                install_and_restart_no_server(reader, options.earlier)
+            install_and_restart_no_server(reader, options.package if has_tls else options.earlier)
         with counting(everybody):
             load_with_replicas(everybody)
             finish_set_up(everybody)
         for reader in everybody:
-            reader.host.shell("sudo rm /usr/local/bin/redis-lock")
             install_and_restart_no_server(reader, options.package)
             if has_tls:
                 switch_file_on(reader)
@@ -315,18 +310,16 @@ def host_for_jobs(options):
         assert re.findall(r"^Setting up (\S+)", output, re.M) == ["redis-lock"], output
 
 
-def server_that_came_with_the_package(options):
-    """0.1.4 has made apt install a server, which apt therefore counts as a dependency."""
+def upgrade_under_needrestart(options):
     with readers(options, 1, has_tls=False) as (reader,):
+        reader.host.shell(guide.block("install.md", "install redis-server"))
         reader.install(options.earlier)
-        assert "redis-server" in reader.host.shell("apt-mark showauto").split()
         line = guide.block("install.md", "loadmodule /")
         reader.add_lines(f"requirepass {QUOTED}", line, line.replace("_lock", "_quorum"))
         reader.host.shell("sudo systemctl restart redis-server")
         server = reader.info("run_id")
 
         install_and_restart_no_server(reader, options.package)
-        reader.host.shell("sudo apt-get autoremove")
         assert reader.info("run_id") == server
         # needrestart is at work here, and still restarts the server for another library.
         reader.host.shell("sudo apt-get install redis-sentinel")

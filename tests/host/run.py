@@ -19,7 +19,7 @@ import timers
 
 CASES = {
     "a host for jobs": lives.host_for_jobs,
-    "a server that came with the package": lives.server_that_came_with_the_package,
+    "an upgrade under needrestart": lives.upgrade_under_needrestart,
     "other hosts of a new server": partial(other_hosts.serve_other_hosts, kind="new"),
     "other hosts with a nopass line": partial(other_hosts.serve_other_hosts, kind="nopass"),
     "other hosts with an aclfile": partial(other_hosts.serve_other_hosts, kind="aclfile"),
@@ -50,7 +50,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("debian", type=Path, help="folder that keeps the Debian between runs")
     parser.add_argument("package", type=Path, help="the deb to test")
-    parser.add_argument("earlier", type=Path, help="the deb of 0.1.4")
+    parser.add_argument("earlier", type=Path, help="the deb of the last release")
     parser.add_argument("-k", nargs="*", default=[""], help="run the cases with any of these words")
     options = parser.parse_args()
     options.debian = options.debian.absolute()

@@ -16,7 +16,6 @@ from engine import Compose, podman, run
 from testkit import ROOT, Client, ReplyError, guide, info, wait_until
 
 PAGE = "deployment.md"
-RELEASED = "f6ac935"
 IMAGES = {"redis": "redis-lock", "valkey": "valkey-lock"}
 # As in the release workflow.
 ADDON_ARGUMENTS = [
@@ -321,11 +320,10 @@ def command_with_a_shell(checkout):
 
 
 def released_volume(product, checkout):
-    """No image of 0.1.6 can be built, so its entry point and configuration run in today's."""
+    """The entry point and configuration of 0.1.6 write the volume, in today's image."""
 
     def released(name, mode):
-        text = run("git", "-C", ROOT, "show", f"{RELEASED}:packaging/docker/{name}")
-        return file_with(text, mode)
+        return file_with((ROOT / "tests/images/0.1.6" / name).read_text(), mode)
 
     files = [
         f"--volume={released('entrypoint', 0o755)}:/usr/share/redis-lock/entrypoint",

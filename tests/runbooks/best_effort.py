@@ -9,7 +9,7 @@ from functools import partial
 
 from first_installation import PASSWORD, QUOTED, AsFound, Reader, counting, move_user, restart
 from support import deployed, has_data, is_plain, is_primary, redis_lock, store_data
-from upgrade import CURRENT, LAST
+from upgrade import CURRENT
 
 from testkit import MODULE, ReplyError, guide, runbook, wait_until
 from testkit.deployments import Monitored, Replicated, Sharded, Single
@@ -211,7 +211,7 @@ def upgrade(operator):
 
 
 def set_up_to_removal(options, flavour, layout):
-    last_release = options.releases / LAST / MODULE.name
+    last_release = options.last / MODULE.name
     with at_best_effort(options, flavour, layout, last_release) as operator:
         deployment = operator.deployment
         token = operator.primary().call("LOCK.ACQUIRE", LOCK, "alice", HOUR_MS)

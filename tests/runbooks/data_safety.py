@@ -5,7 +5,6 @@ import itertools
 from unittest import SkipTest
 
 from host_shell import HostShell
-from upgrade import LAST
 
 from testkit import MODULE, guide, temporary, wait_until
 from testkit.client import Client
@@ -142,7 +141,7 @@ def whole_life(options, flavour):
             write(shell)
             assert_refused(shell, "also keeps its files in")
             give_rights(shell)
-            shell.install(options.releases / LAST / MODULE.name)
+            shell.install(options.last / MODULE.name)
         separate(*shells)
         for step in (
             lambda shell: shell.sync_every_write(),

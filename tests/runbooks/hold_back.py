@@ -287,16 +287,6 @@ def the_last_replica_is_held_back_only_if_the_other_is(options, flavour):
         assert will_be_held_back()
 
 
-def a_rollback_keeps_the_priority(flavour, release):
-    """The older module knows nothing of the note, so the file must already have the priority."""
-    with pair_without_primary(flavour) as (_, replica):
-        restart_held_back(replica)
-        replica.call("CONFIG", "REWRITE")
-        replica.restart(release)
-        assert "lock_held_back_ms" not in replica.info("lock")
-        assert priority(replica) == PRIORITY
-
-
 def the_hold_has_a_limit(flavour):
     """Takes ten minutes. Meanwhile, the request of a server that does not stop expires."""
     with pair_without_primary(flavour) as (_, replica), deployed(Pair, flavour) as running:

@@ -56,19 +56,18 @@ def cases():
         (best_effort.set_up_to_removal, oldest, best_effort.OneServer),
         (best_effort.forgotten_flag, redis),
         (upgrade.upgrade, redis, Monitored),
-        (upgrade.from_last_release, valkey, Monitored),
+        (upgrade.upgrade, valkey, Monitored),
         (refusals.hanging_sentinel, valkey),
         (pods.rollout, redis),
         (upgrade.restart_nodes_without_persistence, redis),
         (upgrade.upgrade, valkey, Sharded),
         (upgrade.upgrade, oldest, Replicated),
         (upgrade.upgrade, redis, Quorum),
-        (upgrade.from_last_release, valkey, Quorum),
+        (upgrade.upgrade, valkey, Quorum),
         (resharding.change_a_cluster, redis),
         (resharding.change_a_cluster, valkey),
         (upgrade.slow_files, oldest),
         (script_guards.refused_proof, redis),
-        (script_guards.missing_write, redis),
         (refusals.sentinel_logins, valkey),
         (first_installation.install, redis, Monitored),
         (first_installation.install, redis, Sharded),
@@ -217,9 +216,6 @@ def guards_data(case):
         set_up,
         set_up_plans,
     )
-    # missing_write needs an older release than the last, which the gate does not build.
-    if test is script_guards.missing_write:
-        return False
     # The other cases of that module wait for whole quiet times, or for a cluster's elections.
     if test is best_effort.set_up_to_removal:
         return case[2] is not best_effort.ClusterOfSix
@@ -233,7 +229,7 @@ def sample(cases):
         test, _, *layout = case
         groups.setdefault((test, *layout), []).append(case)
     chosen = [its[zlib.crc32(its[0][0].__name__.encode()) % len(its)] for its in groups.values()]
-    return [next(case for case in cases if case[0] is upgrade.from_last_release), *chosen]
+    return [next(case for case in cases if case[0] is upgrade.upgrade), *chosen]
 
 
 def describe(case):
@@ -260,7 +256,7 @@ def run_case(options, case):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("releases", type=Path, help="absolute folder with the modules of releases")
+    parser.add_argument("last", type=Path, help="absolute folder with the last release's modules")
     parser.add_argument("program", type=Path, help="absolute path of redis-lock")
     parser.add_argument("--on", nargs="*", help="run every case on these servers, or on `all`")
     parser.add_argument("-k", nargs="*", default=[], help="run the cases with any of these words")

@@ -6,9 +6,9 @@ import subprocess
 
 from host_shell import HostShell
 from support import deployed, has_data, store_data
-from upgrade import PATIENT, WITHOUT_PROOFS
+from upgrade import PATIENT
 
-from testkit import MODULE, runbook, temporary, wait_until
+from testkit import runbook, temporary, wait_until
 from testkit.cluster import node_id
 from testkit.deployments import DURABLE, Installed, Quorum, Replicated, Sharded
 
@@ -223,46 +223,24 @@ def files_or_service_of_another_server(options, flavour):
         assert (shell.config.read_text(), server.call("CONFIG", "GET", "save")) == before
 
 
-def assert_stays_quiet(deployment, program):
+def refused_proof(options, flavour):
     """The script moves the clients, and does not restart the old primary in the quiet time."""
-    old, new, _ = deployment.servers
-    store_data(old)
-    before, moves = old.info("server")["run_id"], []
 
     def restart(server):
         server.restart(deployment.module.parent)
 
-    text = runbook.restart_shard(deployment, "--without-proof", "--timeout 10")
-    output = runbook.run(deployment, text, program, 1, ssh=restart, update_dns=moves.append)
-    assert f"until the quiet time of {new} is over" in output, output
-    assert int(new.info("lock")["lock_quiet_ms"]) > 0
-    assert (moves, old.info("server")["run_id"]) == ([new], before)
-    assert has_data(new)
-
-
-def refused_proof(options, flavour):
-    """Between modules that know proofs, --without-proof ends no quiet time."""
     with deployed(Replicated, flavour, **PATIENT) as deployment:
-        deployment.primary().call("CONFIG", "SET", "lock.max-ttl", 0)
-        assert_stays_quiet(deployment, options.program)
-
-
-def missing_write(options, flavour):
-    """Nor does it between old modules, if the failover has lost a write."""
-    module = options.releases / WITHOUT_PROOFS / MODULE.name
-    with deployed(Replicated, flavour, module, **PATIENT) as deployment:
-        old, new, other = (server.port for server in deployment.servers)
-        lossy = deployment.home / "redis-lock"
-        lossy.write_text(f"""#!/bin/sh
-case $* in *--dry-run*) exit ;; esac
-redis-cli -p {new} REPLICAOF NO ONE
-redis-cli -p {old} SET lost 1
-redis-cli -p {other} REPLICAOF 127.0.0.1 {new}
-redis-cli -p {old} REPLICAOF 127.0.0.1 {new}
-exit 75
-""")
-        lossy.chmod(0o755)
-        assert_stays_quiet(deployment, lossy)
+        old, new, _ = deployment.servers
+        old.call("CONFIG", "SET", "lock.max-ttl", 0)
+        store_data(old)
+        before, moves = old.info("server")["run_id"], []
+        text = runbook.restart_shard(deployment, "--timeout 10")
+        hooks = {"ssh": restart, "update_dns": moves.append}
+        output = runbook.run(deployment, text, options.program, 1, **hooks)
+        assert f"until the quiet time of {new} is over" in output, output
+        assert int(new.info("lock")["lock_quiet_ms"]) > 0
+        assert (moves, old.info("server")["run_id"]) == ([new], before)
+        assert has_data(new)
 
 
 def repairs_out_of_order(options, flavour):

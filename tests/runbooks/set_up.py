@@ -429,7 +429,7 @@ def shared_files(options, flavour):
 
 
 def doctor_finds_leftovers(options, flavour):
-    """The set-up of 0.1.5 and 0.1.6 sent CONFIG REWRITE, and switched the append-only file on."""
+    """What CONFIG REWRITE leaves behind, and an append-only file that was switched off."""
 
     def warnings(server):
         login = f"REDIS_LOCK_AUTH={server.password or ''} "

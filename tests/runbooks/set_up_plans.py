@@ -5,7 +5,6 @@ import re
 
 from set_up import apply, edit, file_of, restart, stock
 from support import configure
-from upgrade import LAST
 
 from testkit import MODULE, temporary, wait_until
 from testkit.deployments import DURABLE, Installed
@@ -135,7 +134,7 @@ def promised_quiet_time(options: argparse.Namespace, flavour: str) -> None:
 
 def words_of_released_modules(options: argparse.Namespace, flavour: str) -> None:
     """The plan repeats only those of the module's problems that it does not deal with itself."""
-    for module in (MODULE, options.releases / LAST / MODULE.name):
+    for module in (MODULE, options.last / MODULE.name):
         lines = ("lock.max-ttl 600000", "tcp-keepalive 0", "timeout 300")
         with temporary(Installed, *lines, flavour=flavour, modules=[module]) as server:
             assert len([it for it in server.call("LOCK.DOCTOR") if b"Note: " not in it]) == 3

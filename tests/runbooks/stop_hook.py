@@ -93,7 +93,7 @@ def replicas_first_with_old_hooks_on_the_primary(shard, systemd):
 
 
 def replicas_first_beside_an_exporter(shard, systemd):
-    """Like the hook of 0.1.6, the exporter leaves a connection idle after CONFIG GET."""
+    """The exporter's idle connections are not taken for those of a hook."""
     for stopping in reversed(shard.servers):
         with contextlib.ExitStack() as stack:
             for server in shard.servers:
@@ -298,10 +298,6 @@ LONG_OUTAGE = [
     *((reboots.reboot_and_the_first_is_promoted, layout) for layout in (Sentinel, LaxCluster)),
     (reboots.reboot_during_the_promotion, SentinelWithSnapshots),
     (reboots.reboot_with_old_hooks_on_the_primary, Sentinel),
-]
-# Long outages in which a replica can leave before writes are paused. That costs the writes until
-# the primary's hook has noticed and the primary has stopped: at most the five of half a second.
-UNANNOUNCED = [
     (reboots.reboot_with_old_hooks_on_the_replicas, Sentinel),
     (reboots.reboot_with_old_hooks_on_all_but_one_replica, Sentinel),
 ]
@@ -371,10 +367,9 @@ def run_case(options, case):
         if not options.quick:
             without = measure(options, case, False, journal)
             results.append(f"without: {without}")
-            if (event, layout) not in LONG_OUTAGE + UNANNOUNCED:
+            if (event, layout) not in LONG_OUTAGE:
                 assert without.lost_lock or not cost.lost_lock
-            slack = 5 if (event, layout) in UNANNOUNCED else 0
-            assert cost.lost_writes <= without.lost_writes + slack
+            assert cost.lost_writes <= without.lost_writes
     except Exception as error:
         raised = Raised.of(error)
         print(raised.output)
@@ -387,7 +382,7 @@ def run_case(options, case):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=Path, help="absolute path of redis-lock")
-    parser.add_argument("--old", type=Path, help="absolute path of redis-lock 0.1.6")
+    parser.add_argument("--old", type=Path, help="absolute path of the last release's redis-lock")
     parser.add_argument("--quick", action="store_true", help="a few cases, only with the hook")
     parser.add_argument("--sample", action="store_true", help="three of the quick cases")
     parser.add_argument("--verbose", action="store_true", help="show what the hooks print")
@@ -395,7 +390,7 @@ def main():
     parser.add_argument("-k", nargs="*", default=[""], help="run the cases with any of these words")
     options = parser.parse_args()
     options.quick |= options.sample
-    listed = CHEAP + WHOLE_SHARD + LONG_OUTAGE + UNANNOUNCED + COSTLY
+    listed = CHEAP + WHOLE_SHARD + LONG_OUTAGE + COSTLY
     if not options.old and not options.quick:
         print("skipping the cases with old hooks, which need --old")
         listed = [case for case in listed if "old_hooks" not in case[0].__name__]

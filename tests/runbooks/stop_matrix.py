@@ -32,7 +32,7 @@ QUICK_S, BOOT_S, SLOW_S = 2, 6, 50
 # The host that stops last never returns. The others are away for BOOT_S.
 NEVER = "never"
 WRITES_PER_SECOND = 10
-LIMIT, ROLLBACK = "the limit of holding back", "the rollback of a held-back replica"
+LIMIT = "the limit of holding back"
 
 
 class SentinelsElsewhere(SentinelWithSnapshots):
@@ -185,8 +185,6 @@ def run_case(options, case):
     try:
         if isinstance(case, Cell):
             check(options, case, results, journal)
-        elif case == ROLLBACK:
-            hold_back.a_rollback_keeps_the_priority(flavours.newest("redis"), options.last)
         else:
             hold_back.the_hold_has_a_limit(flavours.newest("redis"))
     except Exception as error:
@@ -201,13 +199,13 @@ def run_case(options, case):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=Path, help="absolute path of redis-lock")
-    parser.add_argument("last", type=Path, help="absolute folder with 0.1.7's module and command")
+    parser.add_argument("last", type=Path, help="absolute folder of the last release's programs")
     parser.add_argument("--all", action="store_true", help="run each pattern on every pairing")
     parser.add_argument("--verbose", action="store_true", help="show what the hooks print")
     parser.add_argument("--jobs", type=int, default=12, help="how many cells run side by side")
     parser.add_argument("-k", nargs="*", default=[""], help="run the cells with any of these words")
     options = parser.parse_args()
-    cases = [LIMIT, ROLLBACK, *cells(options.all)]
+    cases = [LIMIT, *cells(options.all)]
     chosen = [case for case in cases if any(word in str(case) for word in options.k)]
     run_cases(partial(run_case, options), chosen, str, options.jobs)
 

@@ -14,45 +14,34 @@ from testkit.deployments import DURABLE, Installed, Quorum, Replicated
 # No quiet time ends by itself within a test, and a busy machine does not look like a failure.
 PATIENT = {"max_ttl_ms": 600000, "timeout_s": 30}
 
-# The last release whose failovers have no proof, and the last of all.
-WITHOUT_PROOFS = "0.1.1"
-LAST = "0.1.19"
 CURRENT = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 
 
-def rounds(before):
-    """The release to install, and whether its failover has a proof."""
-    has_proofs = before.name != WITHOUT_PROOFS
-    return [(MODULE.parent, has_proofs), (MODULE.parent, True), (before, has_proofs)]
-
-
 def maintain(deployment, options, before):
-    expected_proofs = 0
     with contextlib.ExitStack() as stack:
         proxy = Proxy(deployment.primary())
         stack.callback(proxy.stop)
         load = Load(connect(deployment, proxy))
         stack.callback(load.close)
-        for release, has_proof in rounds(before):
+        for failovers, release in enumerate([MODULE.parent, MODULE.parent, before], 1):
             runbook.run(
                 deployment,
-                runbook.restart_shard(deployment, *["--without-proof"] * (not has_proof)),
+                runbook.restart_shard(deployment),
                 options.program,
                 ssh=partial(Installed.restart, release=release),
                 update_dns=partial(setattr, proxy, "server"),
             )
             load.check(deployment.primary())
             for server in deployment.servers:
-                version = server.info("lock").get("lock_version", WITHOUT_PROOFS)
+                version = server.info("lock")["lock_version"]
                 assert version == (before.name if release == before else CURRENT), version
-            expected_proofs += has_proof
             logs = "".join(server.log() for server in deployment.servers)
-            assert logs.count("accepted the old primary's proof") == expected_proofs
+            assert logs.count("accepted the old primary's proof") == failovers
         load.finish(deployment.primary())
 
 
 def examine_mixed_releases(deployment, options):
-    """What an older module cannot tell is only a warning."""
+    """Different releases in a shard are only a warning."""
     primary, replica, _ = deployment.servers
     replica.restart(MODULE.parent)
     deployment.wait_for_replicas()
@@ -61,9 +50,9 @@ def examine_mixed_releases(deployment, options):
     assert f"{replica}: WARNING: Its module is newer" in output, output
 
 
-def upgrade(options, flavour, layout, release=WITHOUT_PROOFS):
+def upgrade(options, flavour, layout):
     """With passwords, and the documented users on servers and Sentinels."""
-    module = options.releases / release / MODULE.name
+    module = options.last / MODULE.name
     if layout is Quorum:
         lines = (*DURABLE, rolling.MAX_TTL)
         with deployed(layout, flavour, module, is_secured=True, lines=lines) as quorum:
@@ -72,10 +61,6 @@ def upgrade(options, flavour, layout, release=WITHOUT_PROOFS):
         if is_plain(deployment):
             examine_mixed_releases(deployment, options)
         return maintain(deployment, options, module.parent)
-
-
-def from_last_release(options, flavour, layout):
-    return upgrade(options, flavour, layout, LAST)
 
 
 def slow_files(options, flavour):

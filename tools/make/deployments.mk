@@ -5,9 +5,9 @@
 
 # Without ON, each layout runs on one or two servers. ON=all runs each on every server.
 RUNBOOKS = PYTHONPATH=tools:clients/python:$(TARGET)/runbooks python3 tests/runbooks/run.py \
-  "$(abspath $(RELEASES))" "$(ARTIFACTS)/debug/redis-lock"
+  "$(LAST_FOLDER)" "$(ARTIFACTS)/debug/redis-lock"
 test-runbooks: export REDIS_LOCK_MODULE ?= $(DEBUG_MODULE)
-test-runbooks: servers $(RELEASES)/0.1.1/$(LIBRARY) $(RELEASES)/$(LAST)/$(LIBRARY) $(TARGET)/runbooks/redis ## Follow the runbooks, the set-up page and the doctor's advice
+test-runbooks: servers $(RELEASES)/$(LAST)/$(LIBRARY) $(TARGET)/runbooks/redis ## Follow the runbooks, the set-up page and the doctor's advice
 	$(BUILD_TESTS)
 	$(RUNBOOKS) --on $(ON)
 	$(STOP_HOOK) --quick --on $(ON)
@@ -22,13 +22,13 @@ sample-stop-hook: servers build-tests
 
 STOP_HOOK = PYTHONPATH=tools python3 tests/runbooks/stop_hook.py "$(ARTIFACTS)/debug/redis-lock"
 test-stop-hook test-stop-matrix: export REDIS_LOCK_MODULE ?= $(DEBUG_MODULE)
-test-stop-hook: test-stop-matrix $(RELEASES)/0.1.6-command ## Compare stops with and without the stop hook
-	$(STOP_HOOK) --old "$(abspath $(RELEASES))/0.1.6-command" --on $(ON)
+test-stop-hook: test-stop-matrix $(RELEASES)/$(LAST)-command ## Compare stops with and without the stop hook
+	$(STOP_HOOK) --old "$(LAST_FOLDER)-command" --on $(ON)
 
 # ONLY="01/0/ never" runs some cells, and ALL=1 runs each on every layout and server.
-test-stop-matrix: servers build-tests $(RELEASES)/0.1.7/$(LIBRARY) $(RELEASES)/0.1.7-command ## Stop every subset of a shard's hosts, with and without the hook
-	cp $(RELEASES)/0.1.7-command $(RELEASES)/0.1.7/redis-lock
-	PYTHONPATH=tools python3 tests/runbooks/stop_matrix.py "$(ARTIFACTS)/debug/redis-lock" "$(abspath $(RELEASES))/0.1.7" \
+test-stop-matrix: servers build-tests $(RELEASES)/$(LAST)/$(LIBRARY) $(RELEASES)/$(LAST)-command ## Stop every subset of a shard's hosts, with and without the hook
+	cp $(RELEASES)/$(LAST)-command $(RELEASES)/$(LAST)/redis-lock
+	PYTHONPATH=tools python3 tests/runbooks/stop_matrix.py "$(ARTIFACTS)/debug/redis-lock" "$(LAST_FOLDER)" \
 	  $(if $(ALL),--all) $(if $(ONLY),-k $(ONLY))
 
 # These three need root, or sudo. SEEDS=1-25 runs a long history of each layout for each seed, LAYOUTS="sentinel quorum3" only these.
@@ -54,22 +54,21 @@ test-monitoring: servers ## Check the alerts and the dashboard with a real Prome
 	$(if $(REDIS_LOCK_MODULE),,$(MAKE) --no-print-directory build)
 	REDIS_LOCK_MODULE="$(or $(REDIS_LOCK_MODULE),$(RELEASE_MODULE))" python3 tests/monitoring/run.py
 
-# PACKAGE=FILE tests this deb instead of a new one, EARLIER=FILE is that of 0.1.4, and ONLY="TLS jobs" runs some cases.
-EARLIER ?= $(RELEASES)/0.1.4.deb
+# PACKAGE=FILE tests this deb instead of a new one, and ONLY="TLS jobs" runs some cases.
 test-host: export PYTHONPATH = $(CURDIR)/tools
-test-host: $(EARLIER) $(if $(PACKAGE),,package) ## Follow the operator's pages on Debian hosts under systemd, as root
+test-host: $(RELEASES)/$(LAST).deb $(if $(PACKAGE),,package) ## Follow the operator's pages on Debian hosts under systemd, as root
 	scripts/install-deps --host
 	$(AS_ROOT) python3 tests/host/run.py $(TARGET)/debian-12 \
 	  $(or $(PACKAGE),dist/redis-lock_$$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)-1_$$(dpkg --print-architecture).deb) \
-	  $(EARLIER) $(if $(ONLY),-k $(ONLY))
+	  $(RELEASES)/$(LAST).deb $(if $(ONLY),-k $(ONLY))
 
-# COMMIT=77c9c2d tries that commit instead of HEAD.
+# COMMIT=25d18ef tries that commit instead of HEAD.
 test-bare: ## Follow the README on a minimal Debian 13, as root
 	scripts/install-deps --bare
 	mkdir -p $(TARGET) && git archive --output $(TARGET)/bare-source.tar $(or $(COMMIT),HEAD)
 	$(AS_ROOT) python3 tests/newcomer/trial.py $(TARGET)/debian-13 $(TARGET)/bare-source.tar "$$(rustc --print sysroot)"
 
-# COMMIT=f6ac935 tries that commit instead of the working tree, and ONLY="quorum volume" runs some cases.
+# COMMIT=25d18ef tries that commit instead of the working tree, and ONLY="quorum volume" runs some cases.
 test-images: export PYTHONPATH = $(CURDIR)/tools
 test-images: servers $(if $(COMMIT),$(RELEASES)/$(COMMIT)-source) ## Build the images on stand-in bases, and run them and the Compose files, as root
 	scripts/install-deps --images

@@ -36,7 +36,7 @@ FEATURES = {
     "vector_sets": ("redis-8.0",),
 }
 NEEDS = {need for _, unmet in MODES.values() for need in unmet}
-NEEDS |= {"tls", "debug_build", "first_release", "no_indexer", "unsupported_server", *FEATURES}
+NEEDS |= {"tls", "debug_build", "last_release", "no_indexer", "unsupported_server", *FEATURES}
 
 
 def active_modes(named: list[str]) -> frozenset[str]:
@@ -48,8 +48,8 @@ def active_modes(named: list[str]) -> frozenset[str]:
 def unmet_needs(server: str | None, modes: frozenset[str]) -> set[str]:
     """The needs that these modes and this server cannot meet."""
     unmet = {need for mode in modes for need in MODES[mode][1]}
-    if "REDIS_LOCK_MODULE_FIRST" not in os.environ:
-        unmet.add("first_release")
+    if "REDIS_LOCK_LAST_RELEASE" not in os.environ:
+        unmet.add("last_release")
     if server:
         program = program_of(server)
         unmet |= {need for need, since in FEATURES.items() if not is_at_least(program, since)}

@@ -37,7 +37,7 @@ const MESSAGE: (&str, &str, &str) = ("message", "string", "");
 const SHARED: (&str, &str, &str) = ("shared", "pure-token", "SHARED");
 const COUNT: (&str, &str, &str) = ("count", "integer", "COUNT");
 
-/// The commands of the lock module and the coordinator module, except for deprecated ones.
+/// The commands of the lock module and the coordinator module.
 pub const COMMANDS: &[Described] = &[
     Described {
         name: "LOCK.ACQUIRE",

@@ -131,6 +131,15 @@ impl Stopped {
         })
     }
 
+    /// Starts the server with a configuration that it must refuse. Its log then has the reason.
+    #[must_use]
+    pub fn start_refused(self) -> Self {
+        match self.home.launch() {
+            Ok(_) => panic!("the server started"),
+            Err(home) => Self { home, ..self },
+        }
+    }
+
     /// How the process ended.
     pub fn status(&self) -> ExitStatus {
         self.status

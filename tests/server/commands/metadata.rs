@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 
 use testkit::commands::COMMANDS;
-use testkit::{Raw, Reply, Server, is_deprecated, on_every_server, wait_until};
+use testkit::{Raw, Reply, Server, on_every_server, wait_until};
 
 /// Formats a reply as one line, with nested arrays in parentheses.
 fn text(reply: &Reply) -> String {
@@ -125,7 +125,6 @@ on_every_server! {
         let sorted = |reply: &Reply| {
             let mut names: Vec<String> =
                 reply.items().iter().map(|name| name.as_text().to_uppercase()).collect();
-            names.retain(|name| !is_deprecated(name));
             names.sort();
             names
         };

@@ -1,11 +1,7 @@
-//! The commands, options, settings and fields of every release still exist.
+//! The commands, options, settings and fields of the last release still exist.
 
-use std::fs;
-
-use testkit::quorum_locking::{ask, take, wait_asking, wait_held};
-use testkit::{Quorum, Reply, Server, module_path, on_every_server, wait_until};
-
-use super::releases;
+use testkit::quorum_locking::{ask, wait_held};
+use testkit::{Quorum, Reply, Server, module_path, on_every_server};
 
 /// Looks up `name` in a reply that is a flat array of alternating names and values.
 fn find<'r>(list: &'r Reply, name: &str) -> Option<&'r Reply> {
@@ -69,18 +65,14 @@ fn offers(server: &Server, line: &str) -> bool {
 }
 
 on_every_server! {
-    fn commands_options_settings_and_info_fields_of_earlier_versions_still_exist(flavour) {
-        for release in releases() {
-            // Load the module without arguments, because the calls in `surface.txt` must work with the default
-            // settings.
-            let module = format!("\"{}\"", module_path().display());
-            let server = Server::build(flavour).coordinator_only().config("loadmodule", &module).start();
-            // Under Valgrind, the first `WATCHDOG` takes longer than the shortest lease of `surface.txt`.
-            server.raw().call("LOCK.ACQUIRE first o 60000 WATCHDOG");
-            let surface = fs::read_to_string(release.join("surface.txt")).unwrap();
-            let lost: Vec<&str> = surface.lines().filter(|line| !offers(&server, line)).collect();
-            assert!(lost.is_empty(), "{}: {lost:#?}", release.display());
-        }
+    fn commands_options_settings_and_info_fields_of_the_last_release_still_exist(flavour) {
+        // Load the module without arguments, because the calls in `surface.txt` must work with the default settings.
+        let module = format!("\"{}\"", module_path().display());
+        let server = Server::build(flavour).coordinator_only().config("loadmodule", &module).start();
+        // Under Valgrind, the first `WATCHDOG` takes longer than the shortest lease of `surface.txt`.
+        server.raw().call("LOCK.ACQUIRE first o 60000 WATCHDOG");
+        let lost: Vec<&str> = include_str!("surface.txt").lines().filter(|line| !offers(&server, line)).collect();
+        assert!(lost.is_empty(), "{lost:#?}");
     }
 
     fn compatibility_check_detects_missing_command_option_setting_or_field(flavour) {
@@ -95,43 +87,6 @@ on_every_server! {
         ] {
             assert!(!offers(&server, line), "{line}");
         }
-    }
-
-    fn deprecated_lock_quorum_info_fields_count_coordinator_requests(flavour) {
-        let quorum = Quorum::start(flavour, 1);
-        let node = &quorum[0];
-        take(node, "a");
-        assert_eq!(node.call("LOCK.QRELEASE k a"), 1);
-        take(node, "a");
-        for (times, command) in [
-            (3, "LOCK.QACQUIRE k b 60000"),
-            (4, "LOCK.QRENEW k a 60000"),
-            (5, "LOCK.QRELEASE k b"),
-            (6, "LOCK.QACQUIRE other b 9000000"),
-        ] {
-            node.raw().pipeline(vec![command; times]);
-        }
-        let mut waiter = node.raw();
-        waiter.send("LOCK.QACQUIRE k b 60000 BLOCK 0");
-        wait_asking(node, 1);
-        for section in ["lock", "modules", "everything"] {
-            let fields = ["releases", "grants", "refusals", "renewals", "stale", "unavailable", "waiting"];
-            let values = fields.map(|field| node.info_number(section, &format!("lock_quorum_{field}")));
-            assert_eq!(values, [1, 2, 3, 4, 5, 6, 1], "{section}");
-        }
-    }
-
-    fn deprecated_info_fields_exist_without_the_coordinator_module(flavour) {
-        let server = Server::build(flavour).without_coordinator().start();
-        server.call("LOCK.ACQUIRE k a 600000");
-        let mut waiter = server.raw();
-        let kill = format!("CLIENT KILL ID {}", waiter.id());
-        waiter.send("LOCK.ACQUIRE k b 600000 BLOCK 0");
-        server.wait_for_blocked(1);
-        server.raw().pipeline(["MULTI", "LOCK.RELEASE k a", &kill, "EXEC"]);
-        wait_until("the grant to be undone", || server.dbsize() == 0);
-        assert_eq!(server.info_number("lock", "lock_unclaimed_grants"), 1);
-        assert_eq!(server.info_number("lock", "lock_quorum_grants"), 0);
     }
 
     fn a_quorum_lock_is_the_same_from_every_database(flavour) needs(databases) {

@@ -3,13 +3,22 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use testkit::{Server, on_every_server, unix_millis};
-
-use super::releases;
+use testkit::{Server, on_every_server, root, unix_millis};
 
 const YEAR_MS: i64 = 365 * 24 * 60 * 60 * 1_000;
+
+/// The folders in `released/`, one for each release.
+fn releases() -> Vec<PathBuf> {
+    let folder = root().join("tests/server/compatibility/released");
+    let paths = fs::read_dir(folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let releases: Vec<PathBuf> = paths.filter(|path| path.is_dir()).collect();
+    assert!(!releases.is_empty());
+    releases
+}
 
 /// Checks that `server` has loaded every hold in the `holds.json` of the folder `release`, then renews and releases
 /// each one.

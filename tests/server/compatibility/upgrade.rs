@@ -1,13 +1,14 @@
-//! A quorum running 0.1.0 is upgraded node by node, and then rolled back. Its settings and ACL stay unchanged.
+//! A quorum of the last release is upgraded node by node, and then rolled back. Its settings and ACL stay unchanged.
 
 use std::fs;
 use std::sync::Mutex;
 use std::thread;
 
+use testkit::access::documented_rules;
 use testkit::quorum_locking::{ask, held, take, token, wait_free, wait_held};
-use testkit::{Server, address, coordinator_path, module_path, on_every_server, wait_until};
+use testkit::{Server, address, on_every_server, wait_until};
 
-use super::{OLD_ACL, first_release, first_release_path};
+use super::{current_modules, last_modules, replace_modules, with_last_release};
 
 /// Lets one client of each coordinator compete for a lock. `last` is the token of the latest holder.
 fn compete(coordinators: &[Server], last: &Mutex<i64>) {
@@ -72,26 +73,27 @@ fn wait_connected(nodes: &[Server]) {
 }
 
 on_every_server! {
-    fn a_quorum_is_upgraded_and_rolled_back_node_by_node(flavour) needs(first_release, plaintext) {
+    fn a_quorum_is_upgraded_and_rolled_back_node_by_node(flavour) needs(last_release, plaintext) {
+        let user = format!("coordinator on >secret {}", documented_rules("coordinator", "server"));
         let mut nodes = Vec::from([(); 3].map(|()| {
-            first_release(flavour)
-                .config("user", OLD_ACL)
-                .config("lock.quorum-user", "coordinator")
-                .config("lock.quorum-password", "secret")
-                .config("lock.quorum-node-timeout", "5000")
-                .config("lock.quorum-retry-delay", "5")
+            with_last_release(flavour)
+                .config("user", &user)
+                .config("quorum.user", "coordinator")
+                .config("quorum.password", "secret")
+                .config("quorum.node-timeout", "5000")
+                .config("quorum.retry-delay", "5")
                 .config("lock.quorum-max-ttl", "600000")
                 .start()
+                .into_new_node()
         }));
         let addresses = nodes.iter().map(address).collect::<Vec<_>>().join(",");
         for node in &nodes {
-            assert_eq!(node.call(("CONFIG", "SET", "lock.quorum-nodes", &addresses)), "OK");
+            assert_eq!(node.call(("CONFIG", "SET", "quorum.nodes", &addresses)), "OK");
             let file = node.dir().join("server.conf");
             let lines = fs::read_to_string(&file).unwrap();
-            fs::write(file, format!("{lines}lock.quorum-nodes {addresses}\n")).unwrap();
+            fs::write(file, format!("{lines}quorum.nodes {addresses}\n")).unwrap();
         }
-        let old = format!("loadmodule \"{}\"\n", first_release_path());
-        let new = [module_path(), coordinator_path()].map(|path| format!("loadmodule \"{}\"\n", path.display())).concat();
+        let (old, new) = (last_modules(), current_modules());
         let token = take(&nodes[0], "holder");
         wait_held(&nodes, "holder", token);
         let last = Mutex::new(0);
@@ -101,10 +103,9 @@ on_every_server! {
             // With one of three nodes stopped, a grant needs the votes of both others. When those two run different
             // versions, this checks that the versions work together.
             compete(&nodes, &last);
-            let file = stopped.dir().join("server.conf");
-            fs::write(&file, fs::read_to_string(&file).unwrap().replace(from, to)).unwrap();
+            replace_modules(&stopped, from, to);
             let node = stopped.start();
-            assert_eq!(node.call("LOCK.DOCTOR").error_code().is_none(), *to == new);
+            assert_eq!(node.info("lock")["lock_version"] == env!("CARGO_PKG_VERSION"), *to == new);
             assert_eq!(held(&node, "holder"), Some(token));
             nodes.push(node);
             wait_connected(&nodes);

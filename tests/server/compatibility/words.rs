@@ -35,15 +35,6 @@ on_every_server! {
         wait_until("the timeout", || *quorum[0].call("LOCK.QINFO k").field("nodes").items()[2].field("error") == "timed out");
     }
 
-    /// A coordinator matches the prefixes `ERR ttl ` and `ERR wrong number of arguments`. In reply to its status probe,
-    /// they mean that the node is reachable but `LOCK.NODE STATUS` is unavailable.
-    fn node_errors_keep_the_prefixes_that_coordinators_parse(flavour) {
-        let server = Server::start(flavour);
-        assert_says(&server.call("LOCK.QEXTEND k a 0"), "ERR", "ERR ttl ");
-        assert_says(&server.call("LOCK.QVOTE lock.quorum status 0 0 0"), "ERR", "ERR ttl ");
-        assert_says(&server.call("LOCK.NODE VOTE"), "ERR", "ERR wrong number of arguments");
-    }
-
     fn acquire_on_list_key_gets_the_standard_wrongtype_message(flavour) {
         let server = Server::start(flavour);
         assert_eq!(server.call("RPUSH k item"), 1);

@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::{env, fs, thread};
+use std::{fs, thread};
 
 use redis::{Cmd, FromRedisValue, cmd};
 
 use testkit::sharing::{permits_of, take_permits};
 use testkit::{
-    Flavour, Server, Stopped, deadline, module_path, on_every_server, wait_at_most, wait_for,
-    wait_until,
+    Flavour, Server, Stopped, deadline, last_release, module_path, on_every_server, wait_at_most,
+    wait_for, wait_until,
 };
 
 /// The `loadmodule` and `lock.*` lines of the configuration file in `dir`.
@@ -66,10 +66,12 @@ fn packaged(path: &str) -> String {
     fs::read_to_string(folder.join(path)).unwrap()
 }
 
-/// The module to upgrade from and roll back to. `make test-upgrade` selects an earlier release; the default is the
-/// current build.
+/// The module to upgrade from and roll back to: the last release's in `make test-upgrade`, and otherwise this build's.
 fn version_before() -> PathBuf {
-    env::var_os("REDIS_LOCK_MODULE_BEFORE").map_or_else(module_path, PathBuf::from)
+    let current = module_path();
+    last_release().map_or(current.clone(), |folder| {
+        folder.join(current.file_name().unwrap())
+    })
 }
 
 /// Installs a module by renaming, as package managers do, so that a running server keeps its loaded file.
@@ -136,24 +138,20 @@ fn upgrade(
 }
 
 /// Checks a server that has just taken over the semaphore `k`, of which `a` holds 3 permits with `token` and `b` holds
-/// one. It must count all four. If its module predates `PERMITS`, it must also tell `a` that its share is lost.
+/// one. It must count all four.
 fn check_inherited_permits(server: &Server, token: i64) {
     let ask = |owner| server.call(("LOCK.ACQUIRE", "k", owner, 600_000, "LIMIT", 5));
     assert!(ask("c").as_int() > 0);
-    let knows_permits =
-        format!("{:?}", server.call("COMMAND DOCS LOCK.ACQUIRE")).contains("PERMITS");
-    let held = i64::from(knows_permits);
     assert_eq!(
         server.call(("LOCK.RENEW", "k", "a", 600_000, "TOKEN", token)),
-        held
+        1
     );
-    let guarded = server.call(("LOCK.GUARD", "k", token, "EXISTS", "k"));
-    assert_eq!(guarded.error_code(), (!knows_permits).then_some("NOTHELD"));
+    assert_eq!(server.call(("LOCK.GUARD", "k", token, "EXISTS", "k")), 1);
     assert_eq!(server.call("LOCK.RENEW k b 600000"), 1);
     assert!(ask("d").is_nil() && ask("a").is_nil());
-    assert_eq!(server.call("LOCK.RELEASE k a"), held);
-    assert_eq!(ask("d").is_nil(), !knows_permits);
-    server.call("LOCK.RELEASE k d");
+    assert_eq!(server.call("LOCK.RELEASE k a"), 1);
+    assert!(ask("d").as_int() > 0);
+    assert_eq!(server.call("LOCK.RELEASE k d"), 1);
     assert_eq!(server.call("LOCK.RELEASE k c"), 1);
 }
 
@@ -193,9 +191,8 @@ on_every_server! {
             assert_eq!(server.call(("CONFIG", "SET", NAME, text)).error_code(), Some("ERR"), "{text}");
         }
         assert_eq!(server.call("CONFIG SET lock.max-keep 1k").error_code(), Some("ERR"));
-        // `CONFIG REWRITE` must write the size in bytes, because older releases cannot parse units.
         server.call("CONFIG REWRITE");
-        assert_eq!(module_lines(server.dir())[1..], [format!("{NAME} \"536870912\"")]);
+        assert_eq!(module_lines(server.dir())[1..], [format!("{NAME} 512mb")]);
         assert_eq!(size(&server.restart(), NAME), "536870912");
         assert_eq!(size(&Server::build(flavour).config(NAME, "3mb").start(), NAME), "3145728");
     }
@@ -310,7 +307,7 @@ on_every_server! {
         });
     }
 
-    /// An earlier release takes over while several permits are held: once as a promoted replica, and once by a restart
+    /// The last release takes over while several permits are held: once as a promoted replica, and once by a restart
     /// of the primary.
     fn upgrades_and_roll_backs_keep_permits_within_the_semaphore_limit(flavour) needs(own_config) {
         let dir = tempfile::tempdir().unwrap();

@@ -6,11 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use testkit::sharing::outwait;
 use testkit::waiters::unload;
 use testkit::{
-    Events, Raw, Reply, Server, is_deprecated, module_path, on_every_server, unix_millis, wait_for,
-    wait_until,
+    Events, Raw, Reply, Server, module_path, on_every_server, unix_millis, wait_for, wait_until,
 };
 
-/// The fields of `INFO lock`, without `version`, deprecated names and the buckets of histograms.
+/// The fields of `INFO lock`, without `version` and the buckets of histograms.
 const FIELDS: [&str; 43] = [
     "contended_keys",
     "deadlocks",
@@ -148,7 +147,7 @@ const COUNTED: [(&str, &str); 73] = [
     ("LOCK.NODE END v o", "releases 1"),
 ];
 
-/// The numeric settings, each as name, default, minimum and maximum. Deprecated names are left out.
+/// The numeric settings, each as name, default, minimum and maximum.
 const SETTINGS: [(&str, i64, i64, i64); 22] = [
     ("lock.max-ttl", 0, 0, 9_007_199_254_740_991),
     ("lock.max-keys", 10_000_000, 1, 10_000_000),
@@ -179,7 +178,7 @@ const SETTINGS: [(&str, i64, i64, i64); 22] = [
     ("quorum.max-waiters-per-user", 100_000, 0, 10_000_000),
 ];
 
-/// The number of non-numeric settings, without deprecated names. `quorum.password` is not counted either, since
+/// The number of non-numeric settings. `quorum.password` is not counted, since
 /// `CONFIG GET` patterns do not match it.
 const OTHER_SETTINGS: usize = 7;
 
@@ -329,13 +328,13 @@ const SHAPES_OF_WAITS: [(&str, &[&str], &str); 6] = [
     ),
 ];
 
-/// The numeric `lock_*` fields in a section of `INFO`, without that prefix. Skips deprecated names.
+/// The numeric `lock_*` fields in a section of `INFO`, without that prefix.
 fn fields(server: &Server, section: &str) -> BTreeMap<String, u64> {
     let lines = server.info(section);
     let own = lines.iter().filter_map(|(field, value)| {
         let field = field
             .strip_prefix("lock_")
-            .filter(|name| *name != "version" && !is_deprecated(field))?;
+            .filter(|name| *name != "version")?;
         let number = value.parse().unwrap_or_else(|_| panic!("{field}: {value}"));
         Some((field.to_owned(), number))
     });
@@ -798,8 +797,7 @@ on_every_server! {
             assert_eq!(info.matches("# lock\r\n").count(), 1, "{sections:?}");
             let section = info.split("# lock\r\n").nth(1).unwrap();
             let section = section.split("\r\n#").next().unwrap();
-            let mut lines: BTreeSet<_> = section.lines().filter(|line| !line.is_empty()).collect();
-            lines.retain(|line| !is_deprecated(line.split(':').next().unwrap()));
+            let lines: BTreeSet<_> = section.lines().filter(|line| !line.is_empty()).collect();
             let expected: Vec<_> =
                 own.iter().map(|(field, value)| format!("lock_{field}:{value}")).collect();
             let mut expected: BTreeSet<_> = expected.iter().map(String::as_str).collect();
@@ -896,8 +894,7 @@ on_every_server! {
         assert_eq!(get(&server, "lock.max-waiters"), 1);
         assert_eq!(server.call("CONFIG SET lock.nope 1").error_code(), Some("ERR"));
         let all = server.call("CONFIG GET LOCK.* QUORUM.*");
-        let present = all.items().chunks(2).filter(|pair| !is_deprecated(pair[0].as_text()));
-        assert_eq!(present.count(), SETTINGS.len() + OTHER_SETTINGS, "{all:?}");
+        assert_eq!(all.items().len() / 2, SETTINGS.len() + OTHER_SETTINGS, "{all:?}");
 
         // Without `CONFIG REWRITE`, a restart restores the defaults.
         let server = server.restart();
@@ -1099,7 +1096,7 @@ on_every_server! {
             }
         }
         let commands = Server::start(flavour).call("COMMAND LIST FILTERBY MODULE lock");
-        for command in commands.items().iter().filter(|name| !is_deprecated(name.as_text())) {
+        for command in commands.items() {
             let command = command.as_text().to_lowercase();
             assert!(called.contains(&command) || command == "lock.debug", "{command}");
         }

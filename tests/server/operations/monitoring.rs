@@ -5,7 +5,7 @@ use std::fs;
 
 use serde_json::Value;
 
-use testkit::{Server, is_deprecated, on_every_server};
+use testkit::{Server, on_every_server};
 
 /// Reads a file under `packaging/`.
 fn read(path: &str) -> String {
@@ -63,7 +63,7 @@ on_every_server! {
         }
     }
 
-    /// The dashboard uses exactly the numeric `INFO` fields that are not deprecated.
+    /// The dashboard uses exactly the numeric `INFO` fields.
     fn grafana_dashboard_uses_every_numeric_info_field(flavour) {
         let dashboard: Value = serde_json::from_str(&read("grafana/redis-lock.json")).unwrap();
         let shown: BTreeSet<String> = texts(&dashboard)
@@ -71,8 +71,7 @@ on_every_server! {
             .flat_map(|text| text.split("{key=").skip(1))
             .flat_map(|rest| rest.split('"').nth(1).unwrap().split('|').map(str::to_owned))
             .collect();
-        let mut figures = figures(&Server::start(flavour));
-        figures.retain(|name| !is_deprecated(name));
+        let figures = figures(&Server::start(flavour));
         // The dashboard selects all buckets of a histogram with one pattern, `<histogram>_le_.*`. It also uses the
         // `inf` bucket by its full name, as the total count.
         let selector = |name: &String| match name.split_once("_le_") {

@@ -108,11 +108,14 @@ on_every_server! {
         token(&host.call("LOCK.QACQUIRE other o 100000"));
     }
 
-    fn unknown_quorum_user_without_password_logs_warning_and_still_grants(flavour) {
+    fn unknown_quorum_user_without_password_gets_no_votes_until_it_is_created(flavour) {
         let node = node(flavour);
         let host = coordinator(flavour, &listed([&node])).config("quorum.user", "nobody").start();
-        token(&ask(&host, "o"));
-        assert!(host.log().contains("quorum.user has no quorum.password"));
+        let refusal = ask(&host, "o");
+        assert_eq!(refusal.error_code(), Some("NOQUORUM"));
+        assert!(refusal.as_text().contains("WRONGPASS"), "{refusal:?}");
+        node.call("ACL SETUSER nobody on nopass ~* &* +@all");
+        wait_until("a grant", || ask(&host, "o").error_code().is_none());
     }
 }
 

@@ -524,7 +524,7 @@ on_every_server! {
         for (node, password) in quorum.iter().zip(["sesame", "sesame", "barley", "sesame", "sesame"]) {
             node.call(format!("ACL SETUSER coordinator on >{password} ~* +@all"));
         }
-        quorum[3].call("ACL SETUSER coordinator -lock.node -lock.qvote");
+        quorum[3].call("ACL SETUSER coordinator -lock.node");
         assert_eq!(quorum[4].call("CONFIG SET maxmemory 1"), "OK");
         quorum.set("quorum.user", "coordinator");
         quorum.set("quorum.password", "sesame");

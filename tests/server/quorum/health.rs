@@ -49,12 +49,10 @@ on_every_server! {
         let host = coordinator(flavour, &listed([&node])).config("quorum.user", "coordinator").start();
         for (rules, votes) in [
             ("~k +lock.info", false),
-            // Permission for the deprecated `LOCK.QVOTE` is enough to get votes. The rules accumulate, so this is
-            // tested first with access to one key, and then with access to all keys.
-            ("+lock.qvote", true),
-            ("~*", true),
-            ("-lock.qvote", false),
+            // The rules accumulate, so this is tested first with access to one key, and then with access to all keys.
             ("+lock.node", true),
+            ("~*", true),
+            ("-lock.node", false),
         ] {
             assert_eq!(node.call(format!("ACL SETUSER coordinator {rules}")), "OK");
             let error = vote_error(&host);
