@@ -1,6 +1,7 @@
 //! The errors with which the engine refuses a request.
 
 use crate::permits::Permits;
+use crate::quiet::FenceCause;
 
 /// An engine error. The `Display` text is the error reply, and starts with the code that clients match.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -32,6 +33,9 @@ pub enum Refusal {
     /// are missing, so that clients treat both cases alike.
     #[error("NOREPLICAS the replicas have not confirmed yet that they still follow this server")]
     Unconfirmed,
+    /// Like `Unconfirmed`, on a primary that is not strict.
+    #[error("NOREPLICAS this server may have been replaced: {0}")]
+    Fenced(FenceCause),
     /// The requested TTL exceeds `lock.max-ttl`. The client packages parse that limit from the error text, so keep its
     /// format.
     #[error("ERR ttl is longer than lock.max-ttl allows: {0} ms")]

@@ -42,6 +42,12 @@ impl<'f> Incoming<'f> {
         }
     }
 
+    /// The number of arguments, with the command's name.
+    pub(crate) fn word_count(self) -> i32 {
+        // SAFETY: the command is valid until the filter returns.
+        unsafe { api!(RedisModule_CommandFilterArgsCount(self.raw)) }
+    }
+
     /// Whether the command has this name, ignoring case.
     pub fn is(self, name: &[u8]) -> bool {
         self.has(0, name)

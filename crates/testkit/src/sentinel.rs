@@ -88,6 +88,13 @@ impl Sentinels {
         }
     }
 
+    /// Changes the Sentinels' internal periods with `SENTINEL DEBUG`.
+    pub fn debug(&self, periods: &str) {
+        for sentinel in &self.0 {
+            assert_eq!(sentinel.call(&format!("SENTINEL DEBUG {periods}")), "OK");
+        }
+    }
+
     /// Lets the Sentinels replace a primary that is down, and returns the new primary's port.
     pub fn replace(&self, primary: u16) -> u16 {
         self.find_down_after(1_000);
@@ -186,7 +193,8 @@ impl Sentinel {
         let dir = TempDir::with_prefix("redis-lock-").expect("a temporary directory");
         let port = free_port();
         let text = format!(
-            "port {port}\nbind 127.0.0.1\nsentinel monitor locks 127.0.0.1 {primary} {QUORUM}\n\
+            "port {port}\nbind 127.0.0.1\nsentinel resolve-hostnames yes\n\
+             sentinel monitor locks 127.0.0.1 {primary} {QUORUM}\n\
              sentinel down-after-milliseconds locks {UNHURRIED}\n\
              sentinel failover-timeout locks {FAILOVER_TIMEOUT}\n"
         );

@@ -148,8 +148,9 @@ const COUNTED: [(&str, &str); 73] = [
 ];
 
 /// The numeric settings, each as name, default, minimum and maximum.
-const SETTINGS: [(&str, i64, i64, i64); 22] = [
+const SETTINGS: [(&str, i64, i64, i64); 23] = [
     ("lock.max-ttl", 0, 0, 9_007_199_254_740_991),
+    ("lock.failover-quiet", 60_000, 0, 9_007_199_254_740_991),
     ("lock.max-keys", 10_000_000, 1, 10_000_000),
     ("lock.max-waiters", 100_000, 0, 10_000_000),
     ("lock.max-waiters-per-key", 10_000, 0, 10_000_000),

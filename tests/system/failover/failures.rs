@@ -1,13 +1,14 @@
 //! Tests of primary failures that lose a lock under Sentinel, and of ways to avoid the loss.
 //!
-//! Each failure is injected twice. With the server's defaults, the lock ends up with two holders. With the settings of
-//! `docs/operate/failures.md`, it is not granted again before the first lease ends.
+//! Each failure is injected at each level. With `lock.failover-quiet 0`, the lock ends up with two holders. With the
+//! defaults, and with the strict settings of `docs/operate/failures.md`, it is not granted again before the first lease
+//! ends.
 
 use std::env;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::site::{Member, Site, ask};
+use super::site::{Member, Site, ask, eventually};
 use testkit::waiters::LONG;
 use testkit::{
     Flavour, Reply, Server, ToWords, on_every_server, on_servers, wait_at_most, wait_for,
@@ -19,6 +20,16 @@ const WAITED_FOR: i64 = 10_000;
 
 /// How many repetitions of a test run concurrently, to save time. They are mostly idle.
 const AT_ONCE: usize = 2;
+
+/// The longest lease that the defaults protect.
+const DEFAULT_CAP: i64 = 60_000;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Level {
+    Unprotected,
+    Default,
+    Strict,
+}
 
 /// The state after a failure.
 struct Aftermath {
@@ -35,21 +46,26 @@ struct Scene {
     site: Site,
     /// The lease length in milliseconds.
     lease: i64,
-    is_safe: bool,
+    level: Level,
 }
 
 impl Scene {
-    fn start(flavour: Flavour, lease: i64, is_safe: bool) -> Self {
-        let settings = [
+    fn start(flavour: Flavour, lease: i64, level: Level) -> Self {
+        let unprotected = [("lock.failover-quiet", "0".to_owned())];
+        let strict = [
             ("lock.max-ttl", lease.to_string()),
             ("min-replicas-to-write", "1".to_owned()),
             ("min-replicas-max-lag", "2".to_owned()),
         ];
-        let settings = if is_safe { &settings[..] } else { &[] };
+        let settings = match level {
+            Level::Unprotected => &unprotected[..],
+            Level::Default => &[],
+            Level::Strict => &strict,
+        };
         Self {
             site: Site::start(flavour, settings),
             lease,
-            is_safe,
+            level,
         }
     }
 
@@ -143,8 +159,8 @@ fn cut_the_primary_off(scene: Scene) -> Aftermath {
         primary.network.cut_off_from_all_but(&[]);
         (primary.server.call(&renew) == 1).then(|| scene.lease_from_now())
     });
-    if scene.is_safe {
-        wait_until("the primary to refuse writes", || {
+    if scene.level != Level::Unprotected {
+        eventually("the primary to refuse renewals", || {
             let reply = primary.server.call(&renew);
             if reply == 1 {
                 held_until = scene.lease_from_now();
@@ -218,9 +234,9 @@ fn fail_over_without_loss(flavour: Flavour, replace: impl FnOnce(&Site) + Send) 
     assert_eq!(ask(&site.replicas[0].server, "DBSIZE"), locks);
 }
 
-/// Asserts that the failure causes two holders with the server's default settings.
+/// Asserts that the failure causes two holders without any protection.
 fn two_hold_the_lock(flavour: Flavour, fail: fn(Scene) -> Aftermath) {
-    let after = fail(Scene::start(flavour, LONG, false));
+    let after = fail(Scene::start(flavour, LONG, Level::Unprotected));
     let request = format!("LOCK.ACQUIRE {} b {LONG}", after.key);
     wait_until("a grant", || match ask(&after.next.server, &request) {
         Reply::Int(_) => true,
@@ -231,12 +247,16 @@ fn two_hold_the_lock(flavour: Flavour, fail: fn(Scene) -> Aftermath) {
     assert!(Instant::now() < after.held_until);
 }
 
-/// Asserts that the settings of `docs/operate/failures.md` prevent a second holder. If `waits` is true, waits for the next
+/// Asserts that `level` prevents a second holder. If `waits` is true, waits for the next
 /// grant, which must come after the first lease has ended. Otherwise checks that the pause in grants (`lock_quiet_ms`)
 /// outlasts that lease.
-fn one_holds_the_lock(flavour: Flavour, fail: fn(Scene) -> Aftermath, waits: bool) {
-    let lease = if waits { WAITED_FOR } else { LONG };
-    let after = fail(Scene::start(flavour, lease, true));
+fn one_holds_the_lock(flavour: Flavour, fail: fn(Scene) -> Aftermath, level: Level, waits: bool) {
+    let lease = match level {
+        _ if waits => WAITED_FOR,
+        Level::Strict => LONG,
+        _ => DEFAULT_CAP,
+    };
+    let after = fail(Scene::start(flavour, lease, level));
     let server = &after.next.server;
     let request = format!("LOCK.ACQUIRE {} b {lease}", after.key);
     let reply = ask(server, &request);
@@ -268,9 +288,9 @@ fn ms(ms: i64) -> Duration {
     Duration::from_millis(ms.unsigned_abs())
 }
 
-/// Tests the failure `fail` with the default settings and, concurrently, with the recommended ones. Runs once, or
+/// Tests the failure `fail` without protection and, concurrently, at each of `levels`. Runs once, or
 /// `REDIS_LOCK_FAILOVERS` times.
-fn check(flavour: Flavour, fail: fn(Scene) -> Aftermath) {
+fn check(flavour: Flavour, fail: fn(Scene) -> Aftermath, levels: &[Level]) {
     let wanted = env::var("REDIS_LOCK_FAILOVERS");
     let waits = wanted.is_ok();
     let mut left = wanted.map_or(1, |runs| runs.parse().expect("a number"));
@@ -280,31 +300,33 @@ fn check(flavour: Flavour, fail: fn(Scene) -> Aftermath) {
         thread::scope(|scope| {
             for _ in 0..runs {
                 scope.spawn(|| two_hold_the_lock(flavour, fail));
-                scope.spawn(|| one_holds_the_lock(flavour, fail, waits));
+                for level in levels {
+                    scope.spawn(move || one_holds_the_lock(flavour, fail, *level, waits));
+                }
             }
         });
     }
 }
 
 on_every_server! {
-    fn strict_settings_prevent_second_holder_when_last_grant_reached_no_replica(flavour) needs(replicaof, plaintext) {
-        check(flavour, lose_the_last_grant);
+    fn both_levels_prevent_second_holder_when_last_grant_reached_no_replica(flavour) needs(replicaof, plaintext) {
+        check(flavour, lose_the_last_grant, &[Level::Default, Level::Strict]);
     }
 
-    fn strict_settings_prevent_second_holder_when_lagging_replica_is_promoted(flavour) needs(replicaof, plaintext) {
-        check(flavour, promote_the_wrong_replica);
+    fn both_levels_prevent_second_holder_when_lagging_replica_is_promoted(flavour) needs(replicaof, plaintext) {
+        check(flavour, promote_the_wrong_replica, &[Level::Default, Level::Strict]);
     }
 
     fn strict_settings_prevent_second_holder_when_primary_restarts_empty(flavour) needs(replicaof, plaintext) {
-        check(flavour, restart_empty);
+        check(flavour, restart_empty, &[Level::Strict]);
     }
 
-    fn strict_settings_prevent_second_holder_when_partitioned_primary_gets_renewals(flavour) needs(replicaof, plaintext) {
-        check(flavour, cut_the_primary_off);
+    fn both_levels_prevent_second_holder_when_partitioned_primary_gets_renewals(flavour) needs(replicaof, plaintext) {
+        check(flavour, cut_the_primary_off, &[Level::Default, Level::Strict]);
     }
 
-    fn strict_settings_prevent_second_holder_in_manual_sentinel_failover(flavour) needs(replicaof, plaintext) {
-        check(flavour, plan_a_failover);
+    fn both_levels_prevent_second_holder_in_manual_sentinel_failover(flavour) needs(replicaof, plaintext) {
+        check(flavour, plan_a_failover, &[Level::Default, Level::Strict]);
     }
 }
 

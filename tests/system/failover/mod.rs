@@ -1,8 +1,9 @@
 //! Verifies `docs/operate/failures.md`: failures that lose locks, and the *quiet time* after them, in which a server grants no
 //! new locks so that the lost leases can expire.
 //!
-//! - `failures`: failures of a primary that give a lock to two holders by default, but not with the documented
-//!   settings. `make test-failover` repeats each failure `RUNS` times, 50 by default.
+//! - `defaults`: the pause and the fence of a server without `lock.max-ttl`.
+//! - `failures`: failures of a primary that give a lock to two holders without any protection, but not with the
+//!   defaults or the strict settings. `make test-failover` repeats each failure `RUNS` times, 50 by default.
 //! - `cut`: a holder moves to the new primary, while a waiter stays on the partitioned or frozen old one.
 //! - `cluster`: cluster failovers, and slots that migrate during a quiet time.
 //! - `quiet`: replies during a quiet time.
@@ -30,6 +31,7 @@ mod copies;
 mod costs;
 mod countdown;
 mod cut;
+mod defaults;
 mod failures;
 mod files;
 mod freeze;

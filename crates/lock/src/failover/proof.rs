@@ -5,6 +5,8 @@ use crate::time::UnixMicros;
 use std::fmt;
 
 const FORMAT: &str = "p1";
+/// Replaces `FORMAT` if the old primary had no `lock.max-ttl`. A strict successor of any release refuses such a proof.
+const FORMAT_WITHOUT_MAX_TTL: &str = "d1";
 
 /// The name of one primary's replication history: 40 hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +42,7 @@ pub struct Proof {
     /// from its successor.
     pub(super) majority_gap_ms: u64,
     pub(super) highest_token: u64,
+    pub(super) has_max_ttl: bool,
     /// The old primary's wall time when it issued the proof.
     pub(super) issued_at: UnixMicros,
 }
@@ -47,7 +50,16 @@ pub struct Proof {
 impl Proof {
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let fields: Vec<&str> = str::from_utf8(bytes).ok()?.splitn(7, ':').collect();
-        let [FORMAT, id, offset, successor, gap_ms, highest_token, time] = *fields else {
+        let [
+            format @ (FORMAT | FORMAT_WITHOUT_MAX_TTL),
+            id,
+            offset,
+            successor,
+            gap_ms,
+            highest_token,
+            time,
+        ] = *fields
+        else {
             return None;
         };
         Some(Self {
@@ -58,6 +70,7 @@ impl Proof {
             successor: ReplicationId::parse(successor)?,
             majority_gap_ms: gap_ms.parse().ok()?,
             highest_token: highest_token.parse().ok()?,
+            has_max_ttl: format == FORMAT,
             issued_at: UnixMicros(time.parse().ok()?),
         })
     }
@@ -65,9 +78,14 @@ impl Proof {
 
 impl fmt::Display for Proof {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let format = if self.has_max_ttl {
+            FORMAT
+        } else {
+            FORMAT_WITHOUT_MAX_TTL
+        };
         write!(
             f,
-            "{FORMAT}:{}:{}:{}:{}:{}:{}",
+            "{format}:{}:{}:{}:{}:{}:{}",
             self.final_position.id.0.escape_ascii(),
             self.final_position.offset,
             self.successor.0.escape_ascii(),
@@ -95,6 +113,10 @@ mod tests {
         assert_eq!(numbers, [1, 2, 3, 4]);
         assert_eq!(proof.final_position.id, ReplicationId([b'a'; 40]));
         assert_eq!(proof.to_string(), text);
+        let marked = text.replace("p1", "d1");
+        let other = Proof::parse(marked.as_bytes()).expect("a proof");
+        assert!(proof.has_max_ttl && !other.has_max_ttl);
+        assert_eq!(other.to_string(), marked);
         for (right, wrong) in [
             ("p1", "p2"),
             (":4", ""),

@@ -5,9 +5,11 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProofRejection {
     #[error(
-        "no proof here: ask the old primary right after the failover; it needs lock.max-ttl and replicas"
+        "no proof here: ask the old primary right after the failover; it needs replicas, and lock.failover-quiet or lock.max-ttl"
     )]
     NotDemoted,
+    #[error("the old primary had no lock.max-ttl, and this server has")]
+    NoMaxTtl,
     #[error("this server was in a quiet time when it was demoted")]
     WasQuiet,
     #[error(
@@ -26,7 +28,7 @@ pub enum ProofRejection {
     MissingWrites(u64),
     #[error("this server does not meet min-replicas-to-write yet")]
     NoMajority,
-    #[error("the failover took too long for this lock.max-ttl ({gap_ms} ms, limit {max_ms} ms)")]
+    #[error("the failover took too long for this quiet time ({gap_ms} ms, limit {max_ms} ms)")]
     TooSlow { gap_ms: u64, max_ms: u64 },
     #[error(
         "the proof is stale, or the clocks differ: its time is {0} ms from that of this server"

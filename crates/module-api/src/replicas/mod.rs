@@ -1,10 +1,12 @@
-//! Lets a primary observe its replicas' sync requests, and request acknowledgements.
+//! Lets a primary observe its replicas' sync requests, request acknowledgements, and name their links.
 
 mod handshakes;
 
 use super::api::api;
+use super::call::call;
 use super::context::Context;
 use super::filter::{Filter, Listener};
+use super::hellos::client_names;
 use super::incoming::Incoming;
 use super::main_thread::MainThread;
 use super::module::Module;
@@ -32,6 +34,28 @@ impl Context<'_> {
                 c"*".as_ptr()
             ));
         }
+    }
+
+    /// Sends `CLIENT SETNAME` to all replicas, but not to the AOF. Each then has that name on its connection to this
+    /// server. This advances the replication offset, so it must not be called during a write pause.
+    pub fn name_replica_links(self, name: &str) {
+        // SAFETY: the context is valid, `c` in the format gets a NUL-terminated string, and `b` bytes and their count.
+        unsafe {
+            api!(RedisModule_Replicate(
+                self.as_raw(),
+                c"CLIENT".as_ptr(),
+                c"Acb".as_ptr(),
+                c"SETNAME".as_ptr(),
+                name.as_ptr(),
+                name.len()
+            ));
+        }
+    }
+
+    /// The name of this replica's connection to its primary. `None` if there is none, or `CLIENT` is unavailable.
+    pub fn primary_link_name(self) -> Option<Vec<u8>> {
+        let list = call(self, c"CLIENT", c"", &[b"LIST", b"TYPE", b"master"]);
+        client_names(&list).next().map(<[u8]>::to_vec)
     }
 }
 
