@@ -16,7 +16,6 @@ from .connection import (
     fingerprint,
     own_options,
 )
-from .database import options_of
 from .internals import require
 from .library import Library
 
@@ -42,7 +41,7 @@ class Topology:
         self.epoch = 0
         self._runtime = runtime
         self._connection_class = pool.connection_class
-        self._options = own_options(runtime, options_of(pool))
+        self._options = own_options(runtime, pool.connection_kwargs)
         self._encoding: str = self._options.get("encoding", "utf-8")
         self._encoding_errors: str = self._options.get("encoding_errors", "strict")
         self._is_demoted = False
@@ -273,4 +272,4 @@ def destination_of(library: Library, client: Any) -> Hashable:
         manager = require(pool, "sentinel_manager")
         sentinels = (each.connection_pool.connection_kwargs for each in manager.sentinels)
         service = require(pool, "service_name"), frozenset(map(fingerprint, sentinels))
-    return pool.connection_class, fingerprint(options_of(pool)), service
+    return pool.connection_class, fingerprint(pool.connection_kwargs), service
