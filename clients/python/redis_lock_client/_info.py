@@ -21,9 +21,8 @@ class Grant:
     ttl: float | None
     # How many times the owner has acquired the lock without releasing it, as the server counts.
     holds: int = 1
-    # How many permits of a semaphore the owner has. It is 1 for any other lock. It has no
-    # annotation, because a sixth field would break callers that unpack `astuple(grant)`.
-    permits = 1
+    # How many permits of a semaphore the owner has. It is 1 for any other lock.
+    permits: int = 1
 
 
 @dataclass(frozen=True)

@@ -30,11 +30,11 @@ def test_only_several_permits_send_the_option():
 
 
 @pytest.mark.parametrize("permits", [1, 3])
-def test_a_grant_shows_its_permits_and_keeps_its_five_fields(permits):
+def test_a_grant_has_its_permits_as_a_field(permits):
     with (lock := Lock(MemoryServer(), "k", limit=5, permits=permits)):
         [grant] = lock.inspect().grants
     assert grant.permits == pickle.loads(pickle.dumps(grant)).permits == permits
-    assert dataclasses.astuple(grant) == ("k", grant.owner, grant.token, grant.ttl, 1)
+    assert dataclasses.astuple(grant) == ("k", grant.owner, grant.token, grant.ttl, 1, permits)
 
 
 def test_an_older_module_gives_advice():

@@ -16,8 +16,7 @@ export interface Grant {
   readonly holds: number;
   /**
    * How many permits of a semaphore the owner has, or 1 for any other lock. `inspect` always sets
-   * it, but a grant that you build for `forceRelease` does not need it. It is not enumerable, so
-   * comparisons, copies and JSON leave it out.
+   * it, but a grant that you build for `forceRelease` does not need it.
    */
   readonly permits?: number;
 }
@@ -70,14 +69,14 @@ function serverGrants(key: string, info: Fields): Grant[] {
   return (info.get("grants") as unknown[]).map(fieldsOf).map((grant) => {
     const owner = `${grant.get("owner")}`;
     const holds = numberOf(counts.get(owner)) ?? 1;
-    const fields = {
+    return {
       key,
       owner,
       token: numberOf(grant.get("token")),
       ttl: numberOf(grant.get("ttl")),
       holds,
+      permits: numberOf(grant.get("permits")) ?? 1,
     };
-    return withPermits(fields, numberOf(grant.get("permits")) ?? 1);
   });
 }
 
@@ -85,11 +84,7 @@ function quorumGrants(key: string, info: Fields, shared: boolean): Grant[] {
   const token = shared ? null : numberOf(info.get("token"));
   const ttl = numberOf(info.get("ttl"));
   const owners = info.get("owners") as unknown[];
-  return owners.map((owner) => withPermits({ key, owner: `${owner}`, token, ttl, holds: 1 }, 1));
-}
-
-function withPermits(grant: Grant, permits: number): Grant {
-  return Object.defineProperty(grant, "permits", { value: permits });
+  return owners.map((owner) => ({ key, owner: `${owner}`, token, ttl, holds: 1, permits: 1 }));
 }
 
 function fieldsOf(reply: unknown): Fields {

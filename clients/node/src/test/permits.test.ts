@@ -58,12 +58,11 @@ test("the refusal of a module without PERMITS says to upgrade it", () => {
   assert.match(`${Object(result).error}`, /upgrade .* 0\.1\.7 or later/);
 });
 
-test("a grant shows its permits, and still equals an object of its other fields", async () => {
+test("a grant has its permits as a plain field", async () => {
   for (const permits of [1, 3]) {
     const server = new MemoryServer();
     const { token } = await acquire(server, "k", { limit: 5, permits, owner: "a" });
     const [grant] = (await inspect(server, "k")).grants;
-    assert.equal(grant?.permits, permits);
-    assert.deepEqual(grant, { key: "k", owner: "a", token, ttl: grant?.ttl, holds: 1 });
+    assert.deepEqual(grant, { key: "k", owner: "a", token, ttl: grant?.ttl, holds: 1, permits });
   }
 });

@@ -54,10 +54,7 @@ def bytes_of(text: str) -> bytes:
 
 def _grant(key: Name, grant: dict[str, Any], holds: dict[str, Any]) -> Grant:
     owner, ttl = text_of(grant["owner"]), _seconds(grant["ttl"])
-    result = Grant(key, owner, grant["token"], ttl, holds.get(owner, 1))
-    if (permits := grant.get("permits", 1)) != 1:
-        object.__setattr__(result, "permits", permits)
-    return result
+    return Grant(key, owner, grant["token"], ttl, holds.get(owner, 1), grant.get("permits", 1))
 
 
 def _fields(reply: Any) -> dict[str, Any]:
