@@ -48,7 +48,7 @@ func newSettings(key string, options []Option) (settings, error) {
 }
 
 // addPermits validates the number of permits, and inserts PERMITS after LIMIT in the request's arguments. A request for
-// one permit omits the option, so that it also works with modules before 0.1.7.
+// one permit omits the option, because that is the server's default.
 func (s *settings) addPermits() error {
 	limitAt := slices.Index(s.mode, "LIMIT")
 	switch {
@@ -135,7 +135,7 @@ func Limit(n int) Option {
 }
 
 // Permits takes n permits of a semaphore at once, all or none, under one token and lease. The default is 1. More than
-// one permit needs a [Limit] of at least n, and module 0.1.7 or later. The server allows up to 1,000.
+// one permit needs a [Limit] of at least n. The server allows up to 1,000.
 func Permits(n int) Option {
 	return func(s *settings) { s.permits = n }
 }

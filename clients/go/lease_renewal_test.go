@@ -12,43 +12,6 @@ import (
 	"time"
 )
 
-// An oldModule simulates an older module with a round trip of 5 ms. It refuses renewals above its maximum TTL, without
-// stating that maximum in the error.
-type oldModule struct {
-	scriptedServer
-	limit    time.Duration
-	refusals atomic.Int64
-}
-
-func (m *oldModule) execute(_ context.Context, commands []command) []result {
-	time.Sleep(5 * time.Millisecond)
-	if c := commands[0]; c[0] == "LOCK.RENEW" && milliseconds(c[3].(int64)) > m.limit {
-		m.refusals.Add(1)
-		return []result{{err: errorReply("ERR ttl is longer than lock.max-ttl allows")}}
-	}
-	return []result{{value: int64(1)}}
-}
-
-func TestRenewalsPauseWhileTheMinimumHoldExceedsAnUnnamedLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		module := &oldModule{limit: 5 * time.Second}
-		locks := &Locks{session: newSession(module), calls: map[*call]struct{}{}}
-		lock, err := locks.Acquire(context.Background(), "k", HoldAtLeast(25*time.Second))
-		if err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(time.Minute)
-		// The remaining minimum hold exceeds the server's limit for at most 11 s, and the pauses between retries grow
-		// to at least 0.5 s. More refusals would mean a busy loop.
-		if refusals := module.refusals.Load(); refusals < 2 || refusals > 30 {
-			t.Error("refused renewals:", refusals)
-		}
-		if err := lock.Release(context.Background()); err != nil {
-			t.Error("the lock did not outlast its hold:", err)
-		}
-	})
-}
-
 // A resendingClient simulates go-redis's automatic retries by serializing the first renewal as often as writes says.
 // The second renewal succeeds, and later ones fail.
 type resendingClient struct {

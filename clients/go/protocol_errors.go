@@ -102,20 +102,19 @@ func isTransient(err error) bool {
 	case "ERR":
 		return errors.As(err, &fullCoordinator{})
 	case "NOQUORUM":
-		return !ttlRefusal.MatchString(err.Error())
+		return !strings.Contains(err.Error(), "lock.quorum-max-ttl allows")
 	}
 	return needsLookup(err)
 }
 
 // ttlRefusal matches the error for a TTL above lock.max-ttl or lock.quorum-max-ttl. The text has to be matched, because
 // that error has no code of its own.
-var ttlRefusal = regexp.MustCompile(`max-ttl allows(?:: (\d+) ms)?`)
+var ttlRefusal = regexp.MustCompile(`max-ttl allows: (\d+) ms`)
 
-func isTTLRefusal(err error) bool { return allowedTTL(err, holder{}) > 0 }
+func isTTLRefusal(err error) bool { return allowedTTL(err) > 0 }
 
-// allowedTTL returns the TTL to try next if err says that the requested TTL is too long, and otherwise 0. Older modules
-// do not state their maximum in the error, so the TTL is halved for them.
-func allowedTTL(err error, h holder) time.Duration {
+// allowedTTL returns the TTL to try next if err says that the requested TTL is too long, and otherwise 0.
+func allowedTTL(err error) time.Duration {
 	if code := errorCode(err); code != "ERR" && code != "NOQUORUM" {
 		return 0
 	}
@@ -123,9 +122,6 @@ func allowedTTL(err error, h holder) time.Duration {
 	// A coordinator's error can quote the limits of several nodes. Use the lowest.
 	for _, refusal := range ttlRefusal.FindAllStringSubmatch(err.Error(), -1) {
 		limit := milliseconds(parseNumber(refusal[1]))
-		if limit <= 0 {
-			limit = max((h.ttl / 2).Truncate(time.Millisecond), minGuessedTTL, h.minHold)
-		}
 		lowest = min(limit, cmp.Or(lowest, limit))
 	}
 	return lowest
@@ -141,8 +137,6 @@ func explain(err error) error {
 		return fmt.Errorf("%w: %w", ErrQueueFull, err)
 	case code == "ERR" && strings.Contains(err.Error(), "unknown command 'LOCK.Q"):
 		return fmt.Errorf("redislock: the redis-lock module is not loaded: a coordinator needs libredis_quorum.so: %w", err)
-	case code == "ERR" && strings.Contains(err.Error(), "unknown option 'PERMITS'"):
-		return fmt.Errorf("redislock: to take several permits, upgrade the redis-lock module to 0.1.7 or later: %w", err)
 	case isUnknownCommand(err):
 		return fmt.Errorf("redislock: the redis-lock module is not loaded: %w", err)
 	}

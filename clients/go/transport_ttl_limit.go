@@ -26,7 +26,7 @@ func (l *ttlLimit) firstTTL(h holder) time.Duration {
 // follow lowers h.ttl to the server's maximum and caches that maximum, if err rejected the TTL as too long and h allows
 // a shorter one. It reports whether the request should be sent again.
 func (l *ttlLimit) follow(err error, h *holder) bool {
-	limit := allowedTTL(err, *h)
+	limit := allowedTTL(err)
 	if !h.followsLimit || limit == 0 || limit < h.minHold || limit >= h.ttl {
 		return false
 	}

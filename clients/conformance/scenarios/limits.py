@@ -1,4 +1,4 @@
-"""A package follows what the server allows: its longest lease, and its options."""
+"""A package follows the longest lease that the server allows."""
 
 import time
 
@@ -48,16 +48,3 @@ def default_ttl_over_a_quorum(trial):
             node.call("CONFIG", "SET", "lock.quorum-max-ttl", ms)
 
     follows(trial.driver(quorum), quorum, set_limit)
-
-
-@scenario(reach=Reach.PACKAGES)
-def only_several_permits_need_a_new_module(trial):
-    """`make test-clients-released` runs this on a module without `PERMITS`."""
-    server = trial.server()
-    driver = trial.driver(server)
-    assert hold(driver, "k", limit=2, permits=1).release()
-    request = driver.acquire("k", limit=2, permits=2)
-    if "PERMITS" in str(server.call("COMMAND", "DOCS", "LOCK.ACQUIRE")):
-        assert request.token()
-    else:
-        assert_cause(request, "upgrade")

@@ -4,7 +4,6 @@ import dataclasses
 import pickle
 
 import pytest
-import redis
 from scripted import FakeTimeLock, run_with_fake_time, scripted_client
 
 from redis_lock_client import Deadlock, Lock, LockError, MultiLock, Quorum
@@ -12,12 +11,12 @@ from redis_lock_client._protocol.table import Ask, Table
 from redis_lock_client.testing import MemoryServer
 
 
-def options_sent(permits, reply):
+def options_sent(permits):
     requests = []
 
     def answer(_connection, words, future):
         requests.append(words[6:])
-        future.set_result(reply)
+        future.set_result(None)
 
     lock = FakeTimeLock(scripted_client(answer), "k", limit=5, permits=permits)
     run_with_fake_time(lock.try_acquire())
@@ -25,8 +24,8 @@ def options_sent(permits, reply):
 
 
 def test_only_several_permits_send_the_option():
-    assert options_sent(1, None) == [["LIMIT", "5"]]
-    assert options_sent(3, None) == [["LIMIT", "5", "PERMITS", "3"]]
+    assert options_sent(1) == [["LIMIT", "5"]]
+    assert options_sent(3) == [["LIMIT", "5", "PERMITS", "3"]]
 
 
 @pytest.mark.parametrize("permits", [1, 3])
@@ -35,11 +34,6 @@ def test_a_grant_has_its_permits_as_a_field(permits):
         [grant] = lock.inspect().grants
     assert grant.permits == pickle.loads(pickle.dumps(grant)).permits == permits
     assert dataclasses.astuple(grant) == ("k", grant.owner, grant.token, grant.ttl, 1, permits)
-
-
-def test_an_older_module_gives_advice():
-    with pytest.raises(redis.ResponseError, match="upgrade the redis-lock module to 0.1.7"):
-        options_sent(2, redis.ResponseError("unknown option 'PERMITS'"))
 
 
 @pytest.mark.parametrize("permits", [None, 2.5, "many", False, -1])

@@ -4,7 +4,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { settingsOf } from "../api/options.js";
 import { acquire, acquireAll, inspect } from "../index.js";
-import { decodeAcquire } from "../protocol/protocol.js";
 import { MemoryAdapter } from "../testing/memory-adapter.js";
 import { MemoryServer } from "../testing/memory-server.js";
 import { FakeClock } from "./leases/fakes.js";
@@ -51,11 +50,6 @@ test("in memory, a small request goes on when the place of a large one expires",
   assert.deepEqual(notified, []);
   await clock.pass(clock.now() + 1);
   assert.deepEqual(notified, ["c"]);
-});
-
-test("the refusal of a module without PERMITS says to upgrade it", () => {
-  const result = decodeAcquire({ sent: 0, error: new Error("ERR unknown option 'PERMITS'") });
-  assert.match(`${Object(result).error}`, /upgrade .* 0\.1\.7 or later/);
 });
 
 test("a grant has its permits as a plain field", async () => {

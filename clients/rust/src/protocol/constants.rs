@@ -14,7 +14,6 @@ pub(crate) const QUORUM_CONNECTIONS: usize = 64;
 pub(crate) const RESERVED_CONNECTIONS: usize = 16;
 pub(crate) const CONNECTION_IDLE_TIME: Duration = Duration::from_secs(10);
 pub(crate) const TTL_LIMIT_MEMORY: Duration = Duration::from_secs(60);
-pub(crate) const MIN_GUESSED_TTL: Duration = Duration::from_secs(1);
 pub(crate) const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const SUBSCRIBER_IDLE_TIME: Duration = Duration::from_secs(10);
 pub(crate) const REFUSED_SUBSCRIPTION: Duration = Duration::from_secs(30);

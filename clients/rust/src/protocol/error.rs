@@ -5,9 +5,6 @@ use std::time::Duration;
 
 use redis::{ErrorKind, RedisError, RetryMethod};
 
-use super::constants::MIN_GUESSED_TTL;
-use super::wire::{Settings, round_down};
-
 /// These words identify a refusal due to `lock.max-ttl` or `lock.quorum-max-ttl`, which has no
 /// error code of its own.
 const TTL_TOO_LONG: &str = "max-ttl allows";
@@ -58,11 +55,6 @@ impl From<redis::RedisError> for Error {
                 } else {
                     "the redis-lock module is not loaded"
                 };
-                Self::Redis((error.kind(), text, error.to_string()).into())
-            }
-            Some("ERR") if error.detail() == Some("unknown option 'PERMITS'") => {
-                let text =
-                    "to take several permits, upgrade the redis-lock module to 0.1.7 or later";
                 Self::Redis((error.kind(), text, error.to_string()).into())
             }
             _ => Self::Redis(error),
@@ -135,23 +127,16 @@ pub(crate) fn cannot_serve(error: &RedisError) -> bool {
     is_transient(error) || is_full(error)
 }
 
-/// If the server refused the `ttl` as too long, returns the lease to ask for instead. Older modules
-/// do not name their limit, so for them the `ttl` is halved at each refusal.
-pub(crate) fn allowed_ttl(error: &RedisError, settings: Settings) -> Option<Duration> {
+/// If the server refused the `ttl` as too long, returns the lease to ask for instead.
+pub(crate) fn allowed_ttl(error: &RedisError) -> Option<Duration> {
     if !matches!(error.code(), Some("ERR" | "NOQUORUM")) {
         return None;
     }
     // A coordinator's error can quote the limits of several nodes. The lowest one applies.
-    let limits = error.detail()?.split(TTL_TOO_LONG).skip(1).map(|rest| {
-        let number = rest
-            .strip_prefix(": ")
-            .and_then(|rest| rest.split_once(" ms"));
-        match number.and_then(|(number, _)| number.parse().ok()) {
-            Some(limit @ 1..) => Duration::from_millis(limit),
-            _ => round_down(settings.ttl / 2)
-                .max(MIN_GUESSED_TTL)
-                .max(settings.min_hold),
-        }
-    });
-    limits.min()
+    let limits = error.detail()?.split(TTL_TOO_LONG).skip(1);
+    limits
+        .filter_map(|rest| rest.strip_prefix(": ")?.split_once(" ms")?.0.parse().ok())
+        .filter(|&limit| limit > 0)
+        .min()
+        .map(Duration::from_millis)
 }

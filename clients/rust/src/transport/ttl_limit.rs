@@ -31,7 +31,7 @@ impl TtlLimit {
     /// Lowers `settings.ttl` to the server's limit if `error` refused it as too long and the
     /// application did not set it. Returns whether the request should be sent again.
     pub(crate) fn follow(&self, error: &RedisError, settings: &mut Settings) -> bool {
-        match allowed_ttl(error, *settings) {
+        match allowed_ttl(error) {
             Some(limit)
                 if settings.follows_limit && (settings.min_hold..settings.ttl).contains(&limit) =>
             {

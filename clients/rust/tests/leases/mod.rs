@@ -43,30 +43,6 @@ fn every_case_holds() {
     assert!(failed.is_empty(), "{failed:#?}");
 }
 
-/// The remaining minimum hold shrinks during each round trip, so there is always a shorter lease to
-/// try. Without a pause, the renewals would form a busy loop.
-#[test]
-fn a_renewal_pauses_while_the_hold_exceeds_a_limit_that_the_module_does_not_name() {
-    let refusal = "ERR ttl is longer than lock.max-ttl allows";
-    let renewal = r"LOCK.RENEW k o \d+ TOKEN 7";
-    let case = json!({
-        "settings": {"ttl": null, "hold_at_least": 28000},
-        "opening": "held",
-        "steps": [
-            {"do": "request", "request": "LOCK.RENEW k o 30000 TOKEN 7", "max": 10000},
-            {"do": "pass", "ms": 20},
-            {"do": "answer", "error": refusal},
-            {"do": "request", "request": renewal},
-            {"do": "pass", "ms": 20},
-            {"do": "answer", "error": refusal, "name": "refused"},
-            {"do": "request", "request": renewal, "from": "refused", "min": 25, "max": 60},
-            {"do": "answer", "reply": 1},
-            {"do": "held", "held": true, "told": false},
-        ],
-    });
-    check(&table(), &case);
-}
-
 #[test]
 fn a_wait_is_released_after_a_probe_finds_no_quorum() {
     let case = json!({
