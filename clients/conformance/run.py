@@ -77,14 +77,6 @@ def parse_options():
         "--together", action="store_true", help="just the scenarios in which the packages meet"
     )
     parser.add_argument("--skip", nargs="+", choices=STEPS, default=[], help="steps to leave out")
-    parser.add_argument(
-        "--old-module",
-        nargs="?",
-        const="0.1.2",
-        type=lambda release: tuple(map(int, release.split("."))),
-        metavar="RELEASE",
-        help="the module is of this older release",
-    )
     parser.add_argument("--jobs", type=int, default=16, help="scenarios that run side by side")
     options = parser.parse_args()
     if options.only or options.together:
@@ -122,8 +114,7 @@ def can_build(target):
 
 
 def is_selected(scenario, target, options):
-    is_too_new = options.old_module and options.old_module < scenario.since
-    if not scenario.applies_to(target) or is_too_new:
+    if not scenario.applies_to(target):
         return False
     if options.together and not scenario.together:
         return False

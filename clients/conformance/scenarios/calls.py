@@ -76,7 +76,7 @@ def force_release(driver, inspection):
     return driver.send("force_release", inspected=inspection.id).field("released")
 
 
-@scenario(reach=Reach.PACKAGES, since=(0, 1, 3))
+@scenario(reach=Reach.PACKAGES)
 def force_release_ends_only_the_inspected_grant(trial):
     server = trial.server()
     prefix = prefix_of(trial)

@@ -20,7 +20,7 @@ def follows(driver, deployment, set_limit):
     assert lock.release()
 
 
-@scenario(since=(0, 1, 3), reach=Reach.PACKAGES)
+@scenario(reach=Reach.PACKAGES)
 def default_ttl_on_a_server(trial):
     server = trial.server()
     driver = trial.driver(server)
@@ -39,7 +39,7 @@ def default_ttl_on_a_server(trial):
     pass_on(requests)
 
 
-@scenario(since=(0, 1, 3), reach=Reach.PACKAGES)
+@scenario(reach=Reach.PACKAGES)
 def default_ttl_over_a_quorum(trial):
     quorum = Quorum(trial)
 

@@ -22,7 +22,7 @@ from .steps import (
 )
 
 
-@scenario(since=(0, 1, 3))
+@scenario()
 def waiter_starts_without_asking_again(trial):
     server = trial.server(*ANY_KEEP)
     driver = subscribed_driver(trial, server)
@@ -51,7 +51,7 @@ def waiter_starts_with_its_whole_lease(trial):
         assert_lasts(server, key, vacated, ttl)
 
 
-@scenario(reach=Reach.PACKAGES, since=(0, 1, 3))
+@scenario(reach=Reach.PACKAGES)
 def every_kind_of_lock_is_claimed(trial):
     """An ordinary renewal would come later than the runner waits."""
     server = trial.server(*ANY_KEEP)
@@ -77,7 +77,7 @@ def every_kind_of_lock_is_claimed(trial):
     assert_lasts(server, "extended", started, 2 * FOR_EVER_MS)
 
 
-@scenario(reach=Reach.PACKAGES, since=(0, 1, 3))
+@scenario(reach=Reach.PACKAGES)
 def killed_waiters_leave_the_lock_idle_for_a_second(trial):
     server = trial.server()
     before = int(server.info("clients")["connected_clients"])

@@ -7,8 +7,6 @@ from .nodes import Quorum
 from .registry import Reach, scenario
 from .steps import FOR_EVER_MS, assert_cause, calls, hold, warm_driver
 
-SINCE = (0, 1, 7)
-
 
 def all_or_none_in_order(stage):
     driver = stage.driver
@@ -51,7 +49,7 @@ def all_or_none_in_order(stage):
     wait_until("no lock is left", lambda: not stage.held_keys())
 
 
-@scenario(reach=Reach.PACKAGES, since=SINCE, safety=True)
+@scenario(reach=Reach.PACKAGES, safety=True)
 def on_a_server(trial):
     all_or_none_in_order(OnServer(trial))
 

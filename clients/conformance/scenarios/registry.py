@@ -40,8 +40,6 @@ class Scenario:
     load: Load = Load.LIGHT
     # Runs once, with drivers of all selected packages.
     together: bool = False
-    # The first release whose module can pass it.
-    since: tuple[int, ...] = ()
     # A failure can mean a second holder or a missed loss, so the gate never repeats it.
     safety: bool = False
 

@@ -49,7 +49,7 @@ def run_case(server: Server, case: dict[str, Any]) -> None:
                 raise
 
 
-@scenario(together=True, since=(0, 1, 7), safety=True)
+@scenario(together=True, safety=True)
 def table_on_a_server(trial: Trial) -> None:
     cases = json.loads(TABLE.read_text())["cases"]
     # The server keeps locks, queues and the ids of requests apart by database.
