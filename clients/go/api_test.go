@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// api.txt lists the public API, which must stay compatible. Add lines to it, but never change or remove one.
+// api.txt lists the public API, so that each change to it is deliberate. A program that follows the previous release's
+// documentation must keep working, so the changelog names each line that is changed or removed.
 func TestThePublicAPIIsThatOnFile(t *testing.T) {
 	text, err := os.ReadFile("api.txt")
 	if err != nil {

@@ -65,7 +65,7 @@ def test_the_api_is_the_listed_one():
     assert lines == LIST.read_text().splitlines()
 
 
-def test_pickles_name_the_modules_of_earlier_releases():
+def test_pickles_name_the_modules_of_the_previous_release():
     """Task queues pass errors and results between processes that run different releases."""
     errors = "Deadlock", "LockBusy", "LockClosed", "LockError", "LockLost", "QueueFull"
     for module, names in {"_errors": errors, "_info": ("Grant", "LockInfo")}.items():

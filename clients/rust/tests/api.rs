@@ -73,8 +73,8 @@ fn public_api() -> BTreeSet<String> {
     api
 }
 
-/// Each line of `api.txt` is a promise to users. Add lines for new items, but never change or
-/// remove one.
+/// A program that follows the previous release's documentation must keep working, so the changelog
+/// names each line of `api.txt` that is changed or removed.
 #[test]
 fn the_public_api_is_that_on_file() {
     let listed: BTreeSet<_> = include_str!("../api.txt")
