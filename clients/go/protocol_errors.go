@@ -52,13 +52,13 @@ type fullCoordinator struct{ error }
 
 func (e fullCoordinator) Unwrap() error { return e.error }
 
-func isFull(err error) bool {
-	return errorCode(err) == "ERR" && strings.Contains(err.Error(), "ERR max number of clients")
-}
+func isFull(err error) bool { return replyStartsWith(err, "ERR max number of clients") }
 
-func isUnknownCommand(err error) bool {
-	return errorCode(err) == "ERR" && strings.Contains(err.Error(), "unknown command")
-}
+func isUnknownCommand(err error) bool { return replyStartsWith(err, "ERR unknown command") }
+
+// replyStartsWith reports whether err is an error reply with this prefix. Later words prove nothing, because a reply
+// can quote a key.
+func replyStartsWith(err error, prefix string) bool { return strings.HasPrefix(errorText(err), prefix) }
 
 var errUnexpectedReply = errors.New("redislock: unexpected reply")
 
@@ -72,6 +72,12 @@ func isClientClosed(err error) bool { return errors.Is(err, redis.ErrClosed) }
 
 // errorCode returns the first word of an error reply, and "" for any other error.
 func errorCode(err error) string {
+	code, _, _ := strings.Cut(errorText(err), " ")
+	return code
+}
+
+// errorText returns the server's text of an error reply, and "" for any other error.
+func errorText(err error) string {
 	if err == nil { // Return early, because errors.As would make reply escape to the heap.
 		return ""
 	}
@@ -79,8 +85,7 @@ func errorCode(err error) string {
 	if !errors.As(err, &reply) || errors.Is(err, redis.Nil) {
 		return ""
 	}
-	code, _, _ := strings.Cut(reply.Error(), " ")
-	return code
+	return reply.Error()
 }
 
 // needsLookup reports whether err suggests a failover, so that the client should look up the primary again.
@@ -115,7 +120,7 @@ func isTTLRefusal(err error) bool { return allowedTTL(err) > 0 }
 
 // allowedTTL returns the TTL to try next if err says that the requested TTL is too long, and otherwise 0.
 func allowedTTL(err error) time.Duration {
-	if code := errorCode(err); code != "ERR" && code != "NOQUORUM" {
+	if !replyStartsWith(err, "ERR ttl ") && errorCode(err) != "NOQUORUM" {
 		return 0
 	}
 	var lowest time.Duration
@@ -135,7 +140,7 @@ func explain(err error) error {
 		return fmt.Errorf("%w: %w", ErrDeadlock, err)
 	case code == "QUEUEFULL":
 		return fmt.Errorf("%w: %w", ErrQueueFull, err)
-	case code == "ERR" && strings.Contains(err.Error(), "unknown command 'LOCK.Q"):
+	case replyStartsWith(err, "ERR unknown command 'LOCK.Q"):
 		return fmt.Errorf("redislock: the redis-lock module is not loaded: a coordinator needs libredis_quorum.so: %w", err)
 	case isUnknownCommand(err):
 		return fmt.Errorf("redislock: the redis-lock module is not loaded: %w", err)

@@ -80,3 +80,16 @@ def module_is_not_loaded(trial):
     node = trial.server()
     driver.connect(node, kind="quorum", ports=[node.port]).ok()
     assert_cause(driver.acquire("k"), "libredis_quorum.so")
+
+
+@scenario(reach=Reach.PACKAGES)
+def words_in_a_key_do_not_change_the_error_for_a_missing_module(trial):
+    """The server's error for an unknown command quotes the key."""
+    driver = trial.driver(trial.server(modules=()))
+    request = driver.acquire("unknown command 'LOCK.QACQUIRE'")
+    assert_cause(request, "the redis-lock module is not loaded")
+    assert "libredis_quorum.so" not in request.answer()["text"]
+    driver.send("disconnect").ok()
+    node = trial.server()
+    driver.connect(node, kind="quorum", ports=[node.port]).ok()
+    assert_cause(driver.acquire("ERR max number of clients"), "libredis_quorum.so")

@@ -50,7 +50,7 @@ impl From<redis::RedisError> for Error {
             Some("DEADLOCK") => Self::Deadlock(error),
             Some("QUEUEFULL") => Self::QueueFull(error),
             _ if is_unknown_command(&error) => {
-                let text = if error.to_string().contains("command 'LOCK.Q") {
+                let text = if starts_with(&error, "unknown command 'LOCK.Q") {
                     "the redis-lock module is not loaded: a coordinator needs libredis_quorum.so"
                 } else {
                     "the redis-lock module is not loaded"
@@ -86,7 +86,13 @@ pub(crate) fn with_ttl(text: &str, ttl: Duration) -> String {
 }
 
 pub(crate) fn is_unknown_command(error: &RedisError) -> bool {
-    error.code() == Some("ERR") && error.to_string().contains("unknown command")
+    starts_with(error, "unknown command")
+}
+
+/// Whether the error is an `ERR` reply whose text has this prefix. Later words prove nothing,
+/// because a reply can quote a key.
+fn starts_with(error: &RedisError, prefix: &str) -> bool {
+    error.code() == Some("ERR") && error.detail().is_some_and(|text| text.starts_with(prefix))
 }
 
 /// Whether the error suggests that another server may have become the primary.
@@ -129,7 +135,7 @@ pub(crate) fn cannot_serve(error: &RedisError) -> bool {
 
 /// If the server refused the `ttl` as too long, returns the lease to ask for instead.
 pub(crate) fn allowed_ttl(error: &RedisError) -> Option<Duration> {
-    if !matches!(error.code(), Some("ERR" | "NOQUORUM")) {
+    if !starts_with(error, "ttl ") && error.code() != Some("NOQUORUM") {
         return None;
     }
     // A coordinator's error can quote the limits of several nodes. The lowest one applies.
