@@ -3,11 +3,14 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { readFile } from "node:fs/promises";
-import { type AddressInfo, connect, createServer } from "node:net";
+import { IncomingMessage, ServerResponse } from "node:http";
+import { type AddressInfo, connect, createServer, Socket } from "node:net";
+import { Readable } from "node:stream";
 import { after, before, test } from "node:test";
 import { promisify } from "node:util";
 import { Redis } from "ioredis";
 import { createClient, RESP_TYPES } from "redis";
+import { defer, lastValueFrom } from "rxjs";
 import {
   acquire,
   forceRelease,
@@ -192,19 +195,39 @@ test("a try undoes a request whose connection was reset after the grant", async 
   await lock.release();
 });
 
-test("an unknown option is warned of once, and the lock is granted", async (t) => {
-  const warnings: string[] = [];
-  const listener = ({ message }: Error) => warnings.push(message);
-  process.on("warning", listener);
-  t.after(() => process.off("warning", listener));
-  const options = { ttl: 60_000, retryCount: 0 };
-  for (const key of ["first", "second"]) await withLock(redis, key, () => {}, options);
-  const more = { ...options, timeout: 100 };
-  await withLockAll(redis, ["first", "second"], () => {}, more);
-  const names = warnings.flatMap(
-    (text) => /^unknown option "(\w+)".*set wait/.exec(text)?.[1] ?? [],
-  );
-  assert.deepEqual(names, ["retryCount", "timeout"]);
+test("an unknown option is refused by name, and no work runs", async () => {
+  const work = () => assert.fail("the work ran");
+  for (const name of ["retryCount", "holdAtleast"]) {
+    const options = { ttl: 60_000, [name]: 0 };
+    const error = new RegExp(`^TypeError: unknown option "${name}".*holdAtLeast.*set wait`);
+    await assert.rejects(withLock(redis, "option", work, options), error);
+    await assert.rejects(withLockAll(redis, ["option"], work, options), error);
+    await assert.rejects(tryAcquire(redis, "option", options), error);
+  }
+  assert.equal(await redis.exists("option"), 0);
+
+  // With the options that the error names, the second of two hosts skips the job.
+  const host = () => withLock(redis, "option", () => "ran", { wait: 0, holdAtLeast: 30_000 });
+  assert.equal(await host(), "ran");
+  await assert.rejects(host(), { code: "busy" });
+});
+
+test("work must await an Observable instead of returning it", async () => {
+  const isLocked = defer(() => redis.exists("observed"));
+  const error = /^TypeError: .*Observable.*lastValueFrom\(observable\)/;
+  for (const work of [() => isLocked, async () => isLocked]) {
+    await assert.rejects(withLock<unknown>(redis, "observed", work), error);
+    await assert.rejects(withLockAll<unknown>(redis, ["observed"], work), error);
+  }
+  assert.equal(await redis.exists("observed"), 0);
+  assert.equal(await withLock(redis, "observed", () => lastValueFrom(isLocked)), 1);
+});
+
+test("work may return a response, a stream or a client, which are no Observables", async () => {
+  const response = new ServerResponse(new IncomingMessage(new Socket()));
+  for (const result of [response.end("ok"), Readable.from(["built"]), redis, null]) {
+    assert.equal(await withLock(redis, "result", () => result), result);
+  }
 });
 
 test("a failed login closes the package's connections, and not the application's", async (t) => {
