@@ -12,7 +12,7 @@ import pytest
 import redis
 import redis.asyncio
 
-from redis_lock_client import AsyncLock, Deadlock, Lock, LockBusy, LockError, LockLost, Quorum
+from redis_lock_client import AsyncLock, AsyncMultiLock, Deadlock, Lock, LockBusy, LockError, LockLost, Quorum
 from testkit import Server, temporary, wait_until
 from testkit.paths import MODULE
 
@@ -169,6 +169,75 @@ def test_another_decorator_does_not_hide_work_that_runs_later(server, client):
     assert lock(functools.wraps(generator)(lambda: list(generator())))() == [1]
     async_lock = AsyncLock(redis.asyncio.Redis(port=server.port), "k")
     assert asyncio.run(async_lock(traced(coroutine))()) == 1
+
+
+@pytest.mark.parametrize(("kind", "key"), [(AsyncLock, "k"), (AsyncMultiLock, ["k"])])
+def test_an_async_function_must_await_the_coroutine_that_it_returns(server, kind, key):
+    async def is_locked():
+        return server.call("EXISTS", "k")
+
+    async def main():
+        async with redis.asyncio.Redis(port=server.port) as client:
+            lock = kind(client, key)
+
+            @lock
+            async def forgets():
+                return is_locked()
+
+            @lock
+            async def awaits():
+                return await is_locked()
+
+            with pytest.raises(TypeError, match=r"forgets returned a coroutine.*return await"):
+                await forgets()
+            assert not await is_locked()
+            assert await awaits()
+
+    asyncio.run(main())
+
+
+def test_a_function_may_return_lazy_rows_or_work_that_it_has_started(server, client):
+    @Lock(client, "k")
+    def claim():
+        return (row.decode() for row in client.lpop("queue", 2))
+
+    @Lock(client, "k")
+    def start(pool):
+        return pool.submit(str, 1)
+
+    async def main():
+        async with redis.asyncio.Redis(port=server.port) as other:
+
+            @AsyncLock(other, "k")
+            async def start_task():
+                return asyncio.create_task(asyncio.sleep(0, "done"))
+
+            return await (await start_task())
+
+    client.rpush("queue", *"abcd")
+    assert [list(claim()), list(claim())] == [["a", "b"], ["c", "d"]]
+    with ThreadPoolExecutor() as pool:
+        assert start(pool).result() == "1"
+    assert asyncio.run(main()) == "done"
+
+
+def test_lasting_helpers_serve_each_hold_of_a_shared_lock_object(server, client):
+    async def main():
+        async with redis.asyncio.Redis(port=server.port) as other:
+            shared = AsyncLock(other, "k")
+            for _ in range(2):
+                async with shared:
+                    assert await asyncio.to_thread(lambda: shared.token) == shared.token
+                    await asyncio.gather(shared.guard("INCR", "n"), shared.guard("INCR", "n"))
+
+    lock = Lock(client, "k")
+    with ThreadPoolExecutor(1) as pool:
+        for _ in range(2):
+            with lock:
+                pool.submit(lock.check).result()
+                pool.submit(lock.guard, "INCR", "n").result()
+    asyncio.run(main())
+    assert client.get("n") == b"6"
 
 
 def test_nested_blocks_of_every_kind_raise_a_deadlock(client, coordinator):
