@@ -126,12 +126,13 @@ def test_a_dropped_lock_expires_after_its_task_has_ended():
     assert renewed_keys(program) == {"living"}
 
 
-def test_a_released_lease_is_not_kept_in_memory(client):
-    lock = Lock(client, "k")
-    lock.acquire()
-    lease = weakref.ref(lock._lease())
-    lock.release()
-    wait_until("it is collected", lambda: gc.collect() >= 0 and not lease())
+def test_a_session_in_use_does_not_keep_a_released_lease_in_memory(client):
+    with Lock(client, "other"):
+        lock = Lock(client, "k")
+        lock.acquire()
+        lease = weakref.ref(lock._lease())
+        lock.release()
+        wait_until("it is collected", lambda: gc.collect() >= 0 and not lease())
 
 
 def test_a_dropped_lock_does_not_keep_its_closed_event_loop_in_memory(server):
