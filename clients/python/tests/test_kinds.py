@@ -12,7 +12,16 @@ import pytest
 import redis
 import redis.asyncio
 
-from redis_lock_client import AsyncLock, AsyncMultiLock, Deadlock, Lock, LockBusy, LockError, LockLost, Quorum
+from redis_lock_client import (
+    AsyncLock,
+    AsyncMultiLock,
+    Deadlock,
+    Lock,
+    LockBusy,
+    LockError,
+    LockLost,
+    Quorum,
+)
 from testkit import Server, temporary, wait_until
 from testkit.paths import MODULE
 

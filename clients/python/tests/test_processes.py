@@ -20,7 +20,16 @@ def environment(server):
 
 
 @pytest.mark.parametrize(
-    "name", ["forks", "without_fork", "gevent_late", "gevent_killed", "at_exit", "loop_ends", "exit_in_handler"]
+    "name",
+    [
+        "forks",
+        "without_fork",
+        "gevent_late",
+        "gevent_killed",
+        "at_exit",
+        "loop_ends",
+        "exit_in_handler",
+    ],
 )
 def test_program_ends_quietly_and_leaves_nothing(server, name):
     done = subprocess.run(
