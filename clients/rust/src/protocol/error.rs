@@ -5,9 +5,6 @@ use std::time::Duration;
 
 use redis::{ErrorKind, RedisError, RetryMethod};
 
-use super::constants::MIN_GUESSED_TTL;
-use super::wire::{Settings, round_down};
-
 /// These words identify a refusal due to `lock.max-ttl` or `lock.quorum-max-ttl`, which has no
 /// error code of its own.
 const TTL_TOO_LONG: &str = "max-ttl allows";
@@ -53,16 +50,11 @@ impl From<redis::RedisError> for Error {
             Some("DEADLOCK") => Self::Deadlock(error),
             Some("QUEUEFULL") => Self::QueueFull(error),
             _ if is_unknown_command(&error) => {
-                let text = if error.to_string().contains("command 'LOCK.Q") {
+                let text = if starts_with(&error, "unknown command 'LOCK.Q") {
                     "the redis-lock module is not loaded: a coordinator needs libredis_quorum.so"
                 } else {
                     "the redis-lock module is not loaded"
                 };
-                Self::Redis((error.kind(), text, error.to_string()).into())
-            }
-            Some("ERR") if error.detail() == Some("unknown option 'PERMITS'") => {
-                let text =
-                    "to take several permits, upgrade the redis-lock module to 0.1.7 or later";
                 Self::Redis((error.kind(), text, error.to_string()).into())
             }
             _ => Self::Redis(error),
@@ -94,7 +86,13 @@ pub(crate) fn with_ttl(text: &str, ttl: Duration) -> String {
 }
 
 pub(crate) fn is_unknown_command(error: &RedisError) -> bool {
-    error.code() == Some("ERR") && error.to_string().contains("unknown command")
+    starts_with(error, "unknown command")
+}
+
+/// Whether the error is an `ERR` reply whose text has this prefix. Later words prove nothing,
+/// because a reply can quote a key.
+fn starts_with(error: &RedisError, prefix: &str) -> bool {
+    error.code() == Some("ERR") && error.detail().is_some_and(|text| text.starts_with(prefix))
 }
 
 /// Whether the error suggests that another server may have become the primary.
@@ -135,23 +133,16 @@ pub(crate) fn cannot_serve(error: &RedisError) -> bool {
     is_transient(error) || is_full(error)
 }
 
-/// If the server refused the `ttl` as too long, returns the lease to ask for instead. Older modules
-/// do not name their limit, so for them the `ttl` is halved at each refusal.
-pub(crate) fn allowed_ttl(error: &RedisError, settings: Settings) -> Option<Duration> {
-    if !matches!(error.code(), Some("ERR" | "NOQUORUM")) {
+/// If the server refused the `ttl` as too long, returns the lease to ask for instead.
+pub(crate) fn allowed_ttl(error: &RedisError) -> Option<Duration> {
+    if !starts_with(error, "ttl ") && error.code() != Some("NOQUORUM") {
         return None;
     }
     // A coordinator's error can quote the limits of several nodes. The lowest one applies.
-    let limits = error.detail()?.split(TTL_TOO_LONG).skip(1).map(|rest| {
-        let number = rest
-            .strip_prefix(": ")
-            .and_then(|rest| rest.split_once(" ms"));
-        match number.and_then(|(number, _)| number.parse().ok()) {
-            Some(limit @ 1..) => Duration::from_millis(limit),
-            _ => round_down(settings.ttl / 2)
-                .max(MIN_GUESSED_TTL)
-                .max(settings.min_hold),
-        }
-    });
-    limits.min()
+    let limits = error.detail()?.split(TTL_TOO_LONG).skip(1);
+    limits
+        .filter_map(|rest| rest.strip_prefix(": ")?.split_once(" ms")?.0.parse().ok())
+        .filter(|&limit| limit > 0)
+        .min()
+        .map(Duration::from_millis)
 }
