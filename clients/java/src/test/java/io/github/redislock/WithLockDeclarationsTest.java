@@ -132,13 +132,6 @@ class WithLockDeclarationsTest {
         }
     }
 
-    public interface WithFallback {
-        @WithLock("host:#{#from.host ?: #target.host}")
-        Set<String> copy(URI from, URI target);
-    }
-
-    public static class FallsBackToARenamedParameter extends LocksHost implements WithFallback {}
-
     public interface ByConstant {
         @WithLock("host:#{'all'}")
         Set<String> copy(URI from, URI to);
@@ -199,7 +192,6 @@ class WithLockDeclarationsTest {
             classes = {
                 MayRenameTheParameter.class,
                 CallsTheGetter.class,
-                FallsBackToARenamedParameter.class,
                 ImplementsBoth.class,
                 ExtendsAndImplements.class
             })

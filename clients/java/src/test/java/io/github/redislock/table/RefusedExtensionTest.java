@@ -23,11 +23,11 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 
-/** A minimum hold of 25 seconds, on a module that is 5 ms away and does not name its new limit. */
+/** A minimum hold of 25 seconds, on a module that is 5 ms away and has a new limit. */
 class RefusedExtensionTest {
     @ParameterizedTest
     @CsvSource({"5000, false", "26000, true"})
-    void theRestOfTheHoldIsAskedForOnce(long limit, boolean isExtended) throws Exception {
+    void theLimitIsAskedForOnlyIfItCoversTheHold(long limit, boolean isExtended) throws Exception {
         FakeScheduler scheduler = new FakeScheduler();
         ScriptedAdapter adapter = new ScriptedAdapter(scheduler, false);
         Session session = new ServerSession(new Transport(adapter, scheduler));
@@ -49,13 +49,13 @@ class RefusedExtensionTest {
             asked.add(length);
             scheduler.passUntil(sent.time() + TimeUnit.MILLISECONDS.toNanos(5), () -> false);
             if (length > limit) {
-                sent.attempt()
-                        .fail(new RuntimeException("ERR ttl is longer than lock.max-ttl allows"));
+                String refusal = "ERR ttl is longer than lock.max-ttl allows: " + limit + " ms";
+                sent.attempt().fail(new RuntimeException(refusal));
             } else {
                 sent.attempt().complete(1L, null);
             }
         }
-        assertEquals(List.of(30_000L, 25_000L), asked);
+        assertEquals(isExtended ? List.of(30_000L, limit) : List.of(30_000L), asked);
         assertEquals(isExtended, !extension.isCompletedExceptionally());
         assertTrue(lease.isHeld());
     }

@@ -24,9 +24,9 @@ public final class Errors {
     private static final Set<String> REFUSALS = Set.of("ERR", "NOPERM", "NOAUTH", "WRONGPASS");
     private static final int MAX_CAUSES = 16;
 
-    /** The server keeps these words stable. Released modules name no number. */
+    /** The server keeps these words stable. A long NOQUORUM can be cut before the number. */
     private static final Pattern TTL_REFUSAL =
-            Pattern.compile("lock\\.(?:quorum-)?max-ttl allows(?:: (\\d{1,16}) ms)?");
+            Pattern.compile("lock\\.(?:quorum-)?max-ttl allows: (\\d{1,16}) ms");
 
     private Errors() {}
 
@@ -44,12 +44,6 @@ public final class Errors {
                             : "";
             return new LockException(
                     "the redis-lock module is not loaded: " + hint + failure.getMessage(), failure);
-        }
-        if (String.valueOf(failure.getMessage()).startsWith("ERR unknown option 'PERMITS'")) {
-            return new LockException(
-                    "the server cannot grant several permits at once: upgrade the redis-lock module"
-                            + " to 0.1.7 or later",
-                    failure);
         }
         if (failure instanceof Error) {
             return new LockException("the Redis client failed: " + failure, failure);
@@ -137,7 +131,6 @@ public final class Errors {
     public static OptionalLong namedMaxTtl(Throwable failure) {
         return ttlRefusals(failure)
                 .map(match -> match.group(1))
-                .filter(Objects::nonNull)
                 .mapToLong(millis -> TimeUnit.MILLISECONDS.toNanos(Long.parseLong(millis)))
                 .min();
     }

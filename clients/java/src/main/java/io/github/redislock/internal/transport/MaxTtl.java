@@ -11,7 +11,6 @@ import java.util.concurrent.TimeUnit;
 /** What a session has learnt of the server's limit on leases, so that a lock stays two commands. */
 public final class MaxTtl {
     private static final long MEMORY = TimeUnit.MINUTES.toNanos(1);
-    private static final long SHORTEST_GUESS = TimeUnit.SECONDS.toNanos(1);
 
     private record Known(long limit, long until) {}
 
@@ -34,19 +33,12 @@ public final class MaxTtl {
     }
 
     /**
-     * Returns a shorter lease to ask for, if the failure refuses the last one as too long. Where
-     * the module names no limit, this halves the lease.
+     * Returns a shorter lease to ask for, if the failure refuses the last one as too long.
      *
      * @param shortest the least that is of use to the caller
      */
     public OptionalLong lower(Throwable failure, long asked, long shortest) {
-        if (!Errors.isTtlRefusal(failure)) {
-            return OptionalLong.empty();
-        }
-        long half = TimeUnit.MILLISECONDS.toNanos(Protocol.millis(asked) / 2);
-        long limit =
-                Errors.namedMaxTtl(failure)
-                        .orElse(Math.max(half, Math.max(shortest, SHORTEST_GUESS)));
+        long limit = Errors.namedMaxTtl(failure).orElse(asked);
         if (limit >= asked || limit < Math.max(shortest, 1)) {
             return OptionalLong.empty();
         }

@@ -25,16 +25,14 @@ import java.util.stream.Stream;
  * @param isNested whether it is in another annotation's attribute, as a repeated one is. It then
  *     takes no lock
  * @param keys the annotation's keys, as written or normalized
- * @param renames whether a key has another name for a parameter than the implementation has
  */
-record Declaration(
-        Object source, boolean isNested, WithLock annotation, List<String> keys, boolean renames) {
+record Declaration(Object source, boolean isNested, WithLock annotation, List<String> keys) {
     private static final String CONFLICT =
             "it has several or nested lock annotations, and only one can apply: list all keys in"
                     + " one annotation, as in @WithLock({\"a\", \"b\"})";
 
     private Declaration(Object source, boolean isNested, WithLock annotation) {
-        this(source, isNested, annotation, List.of(annotation.value()), false);
+        this(source, isNested, annotation, List.of(annotation.value()));
     }
 
     /** Returns the declarations on a method or a class and on those above it, the nearest first. */
@@ -67,16 +65,15 @@ record Declaration(
 
     /** Gives equivalent keys of a method the same spelling, as far as that can be known. */
     Declaration normalized(Method implementation, UnaryOperator<String> properties) {
-        List<String> normal = keysAsOn((Method) source, implementation, properties);
-        boolean differs = !normal.equals(keysAsOn(implementation, implementation, properties));
-        return new Declaration(source, isNested, annotation, normal, differs);
-    }
-
-    private List<String> keysAsOn(
-            Method annotated, Method implementation, UnaryOperator<String> properties) {
-        return keys.stream()
-                .map(key -> KeyTemplate.normalize(key, annotated, implementation, properties))
-                .toList();
+        Method annotated = (Method) source;
+        List<String> normal =
+                keys.stream()
+                        .map(
+                                key ->
+                                        KeyTemplate.normalize(
+                                                key, annotated, implementation, properties))
+                        .toList();
+        return new Declaration(source, isNested, annotation, normal);
     }
 
     /**
@@ -125,8 +122,7 @@ record Declaration(
     private boolean mayCover(Declaration other) {
         return other.owner().equals(owner()) || other.isNested
                 ? covers(other, SimilarKeys::readSameProperties)
-                : covers(other, SimilarKeys::useSameParameters)
-                        || other.renames && covers(other, SimilarKeys::addsParameters);
+                : covers(other, SimilarKeys::useSameParameters);
     }
 
     /** Returns whether holding this lock gives all the protection that the other one asks for. */

@@ -41,17 +41,6 @@ final class SimilarKeys {
     }
 
     /**
-     * Matches if the second key uses the first key's parameters, and perhaps more. Applications of
-     * 0.1.8 may rely on that for a renamed parameter, which that release ignored.
-     */
-    static boolean addsParameters(String first, String second) {
-        return match(
-                first,
-                second,
-                (one, other) -> find(PARAMETER, other).containsAll(find(PARAMETER, one)));
-    }
-
-    /**
      * Matches {@code #order.id} with {@code #order.getId().toString()}, but not with {@code
      * #order.customer}.
      */
