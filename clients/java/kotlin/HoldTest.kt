@@ -2,6 +2,7 @@ package io.github.redislock
 
 import hold
 import io.github.redislock.testing.MemoryServer
+import io.github.redislock.testing.MemoryServerConfiguration
 import io.lettuce.core.RedisClient
 import kotlinx.coroutines.*
 import kotlinx.coroutines.future.await
@@ -13,6 +14,7 @@ import java.time.Duration
 import java.util.concurrent.Executor
 import java.util.concurrent.LinkedBlockingQueue
 import java.util.concurrent.atomic.AtomicInteger
+import kotlin.concurrent.withLock
 import kotlin.random.Random
 
 @Timeout(120)
@@ -24,6 +26,31 @@ class HoldTest {
     open class Suspends {
         @WithLock("k")
         open suspend fun sell() {}
+    }
+
+    open class Stock {
+        @WithLock("k")
+        open fun sell(count: Int = 1) = CurrentLock.tokens().keys
+    }
+
+    open class CallsItself : Stock() {
+        open fun sellAll(counts: List<Int> = listOf(1)) = counts.stream().map { sell(it) }.toList()
+    }
+
+    open class UsesADefault {
+        @WithLock("k")
+        open fun sell(count: Int = 1) = count
+
+        open fun sellOne() = sell()
+    }
+
+    open class LocksByHand(private val locks: RedisLocks) : Stock() {
+        open fun sellOne() = locks.get("k").withLock { sell(1) }
+
+        @WithLock("k")
+        open fun sellTwo() = helper()
+
+        open fun helper(count: Int = 2) = sell(count)
     }
 
     @Test
@@ -117,6 +144,24 @@ class HoldTest {
             AnnotationConfigApplicationContext(WithLockAutoConfiguration::class.java, Suspends::class.java)
         }
         assertTrue("Suspends.sell: a suspend function" in failure.message!!, failure.message)
+    }
+
+    @Test
+    fun aCallFromTheSameBeanIsRefusedThroughLambdasAndDefaultArguments() {
+        for ((type, caller) in listOf(CallsItself::class to "sellAll", UsesADefault::class to "sellOne")) {
+            val failure = assertThrows(RuntimeException::class.java) {
+                AnnotationConfigApplicationContext(MemoryServerConfiguration::class.java, type.java)
+            }
+            assertTrue(".sell: $caller calls it from the same bean" in failure.cause!!.message!!, failure.cause!!.message)
+        }
+    }
+
+    @Test
+    fun defaultArgumentsAndCallsUnderALockStart() {
+        AnnotationConfigApplicationContext(MemoryServerConfiguration::class.java, LocksByHand::class.java).use {
+            assertEquals(setOf("k"), it.getBean(LocksByHand::class.java).sell())
+            assertEquals(setOf("k"), it.getBean(LocksByHand::class.java).sellTwo())
+        }
     }
 
     private fun onRealServer(test: (ServerProcess, RedisLock) -> Unit) {

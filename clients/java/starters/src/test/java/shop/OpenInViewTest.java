@@ -5,7 +5,12 @@ import static org.assertj.core.api.InstanceOfAssertFactories.STRING;
 import static org.springframework.test.web.servlet.request.MockMvcRequestBuilders.post;
 import static org.springframework.test.web.servlet.result.MockMvcResultMatchers.status;
 
+import io.github.redislock.CurrentLock;
+import io.github.redislock.WithLock;
 import io.github.redislock.testing.MemoryServerConfiguration;
+
+import jakarta.jms.Message;
+import jakarta.jms.MessageListener;
 
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
@@ -13,28 +18,41 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.boot.test.context.assertj.AssertableWebApplicationContext;
 import org.springframework.boot.test.context.runner.WebApplicationContextRunner;
 import org.springframework.boot.web.servlet.FilterRegistrationBean;
 import org.springframework.context.annotation.Import;
+import org.springframework.context.event.EventListener;
 import org.springframework.data.rest.webmvc.RepositoryRestController;
+import org.springframework.kafka.annotation.KafkaListener;
 import org.springframework.orm.jpa.support.OpenEntityManagerInViewFilter;
+import org.springframework.orm.jpa.support.OpenEntityManagerInViewInterceptor;
+import org.springframework.scheduling.annotation.Async;
+import org.springframework.scheduling.annotation.EnableAsync;
+import org.springframework.scheduling.annotation.EnableScheduling;
+import org.springframework.scheduling.annotation.Scheduled;
 import org.springframework.test.web.servlet.setup.MockMvcBuilders;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.ResponseBody;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.context.WebApplicationContext;
 
+import java.lang.annotation.Retention;
+import java.lang.annotation.RetentionPolicy;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.Future;
 import java.util.logging.Logger;
 
 /** Runs the first example of SPRING.md with Hibernate, with and without the page's setting. */
 @Timeout(180)
 class OpenInViewTest {
     private static final String SETTING = "spring.jpa.open-in-view=false";
+    private static final String CHOICE = "spring.jpa.open-in-view=true";
     private static final String WARNING = "@WithLock can lose updates under open-in-view";
 
     private final Logger logger = Logger.getLogger("io.github.redislock");
@@ -43,6 +61,60 @@ class OpenInViewTest {
             new WebApplicationContextRunner()
                     .withUserConfiguration(MemoryServerConfiguration.class);
     private final WebApplicationContextRunner shop = locks.withUserConfiguration(Shop.class);
+    private final WebApplicationContextRunner jpa =
+            locks.withUserConfiguration(Jpa.class)
+                    .withPropertyValues("spring.data.jpa.repositories.enabled=false");
+
+    @EnableAutoConfiguration
+    static class Jpa {}
+
+    @EnableAsync
+    @EnableScheduling
+    static class Jobs implements MessageListener {
+        private final CompletableFuture<Set<String>> keys = new CompletableFuture<>();
+
+        public Future<Set<String>> firstRun() {
+            return keys;
+        }
+
+        @Scheduled(fixedDelay = 60_000)
+        @WithLock("report")
+        public void report() {
+            keys.complete(CurrentLock.tokens().keySet());
+        }
+
+        @Listens
+        @WithLock("orders")
+        public void receive(String order) {
+            // Only the annotations matter.
+        }
+
+        @Override
+        @WithLock("orders")
+        public void onMessage(Message order) {
+            // Only the signature matters.
+        }
+    }
+
+    @Retention(RetentionPolicy.RUNTIME)
+    @KafkaListener(topics = "orders")
+    @interface Listens {}
+
+    static class Mailer {
+        @Async
+        @WithLock("mail")
+        public void send() {
+            // Only the annotations matter.
+        }
+    }
+
+    static class Auditor {
+        @EventListener
+        @WithLock("audit")
+        public void audit(Item sold) {
+            // Only the annotations matter.
+        }
+    }
 
     @EnableAutoConfiguration
     @Import({Stock.class, Orders.class, ItemOrders.class})
@@ -91,9 +163,47 @@ class OpenInViewTest {
     }
 
     @Test
-    void bootsDefaultLosesASaleAndIsWarnedOf() {
-        shop.run(context -> assertThat(storedOfThreeSales(context)).isEqualTo(2));
+    void bootsDefaultIsRefused() {
+        shop.run(context -> assertRefused(context, "shop.Stock.sell"));
+    }
+
+    @Test
+    void choosingOpenInViewStartsWithAWarningAndCanLoseASale() {
+        shop.withPropertyValues(CHOICE)
+                .run(context -> assertThat(storedOfThreeSales(context)).isEqualTo(2));
         assertThat(warnings).singleElement(STRING).contains(WARNING, "Set " + SETTING);
+    }
+
+    @Test
+    void jobsAndListenersStartUnderBootsDefault() {
+        jpa.withUserConfiguration(Jobs.class, Mailer.class)
+                .run(
+                        context -> {
+                            assertThat(context)
+                                    .hasSingleBean(OpenEntityManagerInViewInterceptor.class);
+                            assertThat(context.getBean(Jobs.class).firstRun().get())
+                                    .containsExactly("report");
+                        });
+    }
+
+    @Test
+    void anAsyncMethodThatRunsInItsRequestIsRefused() {
+        jpa.withBean(Mailer.class).run(context -> assertRefused(context, "Mailer.send"));
+    }
+
+    @Test
+    void anEventListenerIsRefusedSinceItRunsInItsRequest() {
+        jpa.withBean(Auditor.class).run(context -> assertRefused(context, "Auditor.audit"));
+    }
+
+    @Test
+    void anApplicationsOwnInterceptorIsWarnedOf() {
+        jpa.withBean(SliceTest.Reports.class)
+                .withBean(
+                        "openEntityManagerInViewInterceptor",
+                        OpenEntityManagerInViewInterceptor.class)
+                .run(context -> assertThat(context).hasNotFailed());
+        assertThat(warnings).singleElement(STRING).contains(WARNING);
     }
 
     @Test
@@ -138,6 +248,10 @@ class OpenInViewTest {
         locks.withBean(OpenEntityManagerInViewFilter.class)
                 .run(context -> assertThat(context).hasNotFailed());
         assertThat(warnings).isEmpty();
+    }
+
+    private static void assertRefused(AssertableWebApplicationContext context, String method) {
+        assertThat(context).getFailure().hasMessageContainingAll(method + ": ", SETTING, CHOICE);
     }
 
     private static int storedOfThreeSales(WebApplicationContext context) throws Exception {

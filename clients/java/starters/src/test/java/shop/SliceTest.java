@@ -9,18 +9,17 @@ import static org.springframework.test.web.servlet.result.MockMvcResultMatchers.
 
 import io.github.redislock.CurrentLock;
 import io.github.redislock.WithLock;
-import io.github.redislock.testing.MemoryServer;
 import io.github.redislock.testing.MemoryServerConfiguration;
 
 import jakarta.annotation.PostConstruct;
+import jakarta.annotation.PreDestroy;
 
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
-import org.springframework.boot.test.system.CapturedOutput;
-import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.boot.webmvc.test.autoconfigure.WebMvcTest;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
@@ -34,7 +33,6 @@ import org.springframework.transaction.annotation.EnableTransactionManagement;
 import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.RestController;
 
-import java.util.List;
 import java.util.function.Supplier;
 
 /** Tests annotated beans in a test slice: a controller, a mock, a spy and a fake. */
@@ -121,27 +119,46 @@ class SliceTest {
     }
 
     static class Migrates {
-        @Autowired MemoryServer server;
-
         @PostConstruct
         @WithLock("schema")
-        public List<String> migrate() {
-            return server.heldKeys();
+        public void migrate() {
+            throw new AssertionError("it ran");
         }
     }
 
-    @Test
-    @ExtendWith(OutputCaptureExtension.class)
-    void aPostConstructMethodGetsAWarningAndLocksInLaterCalls(CapturedOutput log) {
+    static class CleansUp {
+        @PreDestroy
+        @WithLock("schema")
+        public void migrate() {
+            throw new AssertionError("it ran");
+        }
+    }
+
+    static class CallsItself {
+        @PostConstruct
+        private void start() {
+            migrate();
+        }
+
+        @WithLock("schema")
+        public void migrate() {
+            throw new AssertionError("it ran");
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(classes = {Migrates.class, CleansUp.class, CallsItself.class})
+    void aLifecycleAnnotationThatBypassesTheLockIsRefused(Class<?> type) {
         new ApplicationContextRunner()
                 .withUserConfiguration(MemoryServerConfiguration.class)
-                .withBean(Migrates.class)
+                .withBean(type)
                 .run(
                         context ->
-                                assertThat(context.getBean(Migrates.class).migrate())
-                                        .containsExactly("schema"));
-        assertThat(log)
-                .containsOnlyOnce("Migrates.migrate: Spring calls an init or destroy method");
+                                assertThat(context)
+                                        .getFailure()
+                                        .rootCause()
+                                        .hasMessageContainingAll(
+                                                type.getName() + ".migrate: ", "another bean"));
     }
 
     @Test

@@ -16,9 +16,7 @@ import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.aop.framework.autoproxy.DefaultAdvisorAutoProxyCreator;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.beans.factory.FactoryBean;
-import org.springframework.beans.factory.InitializingBean;
 import org.springframework.beans.factory.ObjectProvider;
-import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.beans.factory.config.BeanFactoryPostProcessor;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
@@ -322,16 +320,6 @@ class WithLockProxyTest {
         }
     }
 
-    static class WorksAtStartUp implements InitializingBean {
-        @Autowired Service service;
-        Set<String> held;
-
-        @Override
-        public void afterPropertiesSet() {
-            held = service.work();
-        }
-    }
-
     @AfterEach
     void close() {
         context.close();
@@ -435,15 +423,6 @@ class WithLockProxyTest {
         }
     }
 
-    @Test
-    void anInitMethodGetsAWarning() {
-        context.registerBean(
-                Accounts.class,
-                definition -> definition.setInitMethodName("work"),
-                definition -> definition.setLazyInit(true));
-        assertWarns("an init or destroy method");
-    }
-
     @ParameterizedTest
     @ValueSource(classes = {Closes.class, MakesABeanThatShutsDown.class})
     void anInferredDestroyMethodGetsAWarning(Class<?> bean) {
@@ -456,12 +435,6 @@ class WithLockProxyTest {
             start(ShutsDown.class);
             assertEquals(0, warnings.count("an init or destroy method"));
         }
-    }
-
-    @Test
-    void anInitMethodLocksThroughAnotherBean() {
-        start(Accounts.class, WorksAtStartUp.class);
-        assertEquals(Set.of("account"), context.getBean(WorksAtStartUp.class).held);
     }
 
     @ParameterizedTest

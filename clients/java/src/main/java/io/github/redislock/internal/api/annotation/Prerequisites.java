@@ -42,7 +42,7 @@ public final class Prerequisites {
                 .filter(creator -> !skipsOurAdvisors(creator));
     }
 
-    private static boolean hasAsync(ListableBeanFactory beans) {
+    static boolean hasAsync(ListableBeanFactory beans) {
         // The processor's bean name differs between Spring's versions, so look for its type.
         String[] processors =
                 beans.getBeanNamesForType(AsyncAnnotationBeanPostProcessor.class, false, false);

@@ -49,8 +49,7 @@ final class Protectable {
         String late = "its " + result.getSimpleName() + " works on after the release: ";
         if (isFuture(result)) {
             refuseIf(
-                    !AnnotatedElementUtils.hasAnnotation(method, Async.class)
-                            && !AnnotatedElementUtils.hasAnnotation(type, Async.class),
+                    !isAsync(type, method),
                     late + "add @Async and do the work in the method, or use acquireAsync");
         } else {
             refuseIf(
@@ -66,6 +65,11 @@ final class Protectable {
 
     static boolean isFuture(Class<?> type) {
         return Future.class.isAssignableFrom(type) || CompletionStage.class.isAssignableFrom(type);
+    }
+
+    static boolean isAsync(Class<?> type, Method method) {
+        return AnnotatedElementUtils.hasAnnotation(method, Async.class)
+                || AnnotatedElementUtils.hasAnnotation(type, Async.class);
     }
 
     private static void requireOverridable(Class<?> type, Method method) {

@@ -10,6 +10,7 @@ import org.springframework.aop.aspectj.annotation.AnnotationAwareAspectJAutoProx
 import org.springframework.aop.framework.Advised;
 import org.springframework.aop.framework.AopInfrastructureBean;
 import org.springframework.aop.framework.AopProxyUtils;
+import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.core.annotation.MergedAnnotations;
 import org.springframework.core.annotation.MergedAnnotations.SearchStrategy;
@@ -41,11 +42,25 @@ public final class Proxies {
         if (isInfrastructure(beans, type) && !mayLock(beans.getSingleton(name))) {
             reportInfrastructure(beans, name, type, locked.values().iterator().next());
         }
-        if (beans.containsBeanDefinition(name)) {
-            LifecycleMethods.warnIfConfigured(beans.getMergedBeanDefinition(name), type, locked);
-        } else if (beans.containsSingleton(name) && !beans.isFactoryBean(name)) {
+        Class<?> own = ClassUtils.getUserClass(type);
+        if (beans.isFactoryBean(name)) {
+            // Spring calls no init or destroy method of a factory bean's product.
+            SelfCalls.refuse(own);
+        } else if (beans.containsBeanDefinition(name)) {
+            BeanDefinition definition = beans.getMergedBeanDefinition(name);
+            refuseBypasses(definition, own);
+            LifecycleMethods.warnIfInferred(definition, own);
+        } else if (beans.containsSingleton(name)) {
             findUnlocked(beans.getSingleton(name), methods)
                     .ifPresent(method -> reportRegistered(name, type, method));
+        }
+    }
+
+    /** Throws if Spring or the bean itself would call an annotated method past the proxy. */
+    static void refuseBypasses(BeanDefinition definition, Class<?> type) {
+        if (LockedMethods.isAnnotated(type)) {
+            LifecycleMethods.refuse(definition, type);
+            SelfCalls.refuse(type);
         }
     }
 
