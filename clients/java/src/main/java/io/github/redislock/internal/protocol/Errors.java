@@ -155,6 +155,8 @@ public final class Errors {
     private static Stream<MatchResult> ttlRefusals(Throwable failure) {
         return causes(failure)
                 .filter(cause -> Set.of("ERR", "NOQUORUM").contains(code(cause)))
+                // That error quotes the key, which may have any text.
+                .filter(cause -> !isUnknownCommand(cause))
                 .flatMap(cause -> TTL_REFUSAL.matcher(cause.getMessage()).results());
     }
 
