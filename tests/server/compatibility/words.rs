@@ -14,7 +14,7 @@ on_every_server! {
         assert!(server.call("LOCK.ACQUIRE k a 90000").as_int() > 0);
         assert_eq!(server.call("CONFIG SET lock.max-ttl 50000"), "OK");
         for request in ["LOCK.ACQUIRE k b 90000 REQID r QUEUE 1000", "LOCK.RENEW k a 90000"] {
-            assert_says(&server.call(request), "ERR", "lock.max-ttl allows: 50000 ms");
+            assert_says(&server.call(request), "ERR", "ERR ttl is longer than lock.max-ttl allows: 50000 ms");
         }
     }
 
@@ -25,6 +25,14 @@ on_every_server! {
         for request in ["LOCK.QACQUIRE other b 60000", "LOCK.QRENEW k a 60000"] {
             assert_says(&quorum[0].call(request), "NOQUORUM", "lock.quorum-max-ttl allows: 50000 ms");
         }
+    }
+
+    fn noquorum_error_quotes_no_key_that_could_pass_for_a_limit(flavour) {
+        let start = || Server::build(flavour).aof();
+        let quorum = Quorum::start_all([start(), start().without_module()]);
+        let refusal = quorum[0].call(("LOCK.QACQUIRE", "max-ttl allows: 5 ms", "a", 60_000));
+        assert_says(&refusal, "NOQUORUM", "unknown command 'LOCK.NODE'");
+        assert!(!refusal.as_text().contains("max-ttl"), "{refusal:?}");
     }
 
     /// `redis-lock doctor` compares the whole text.

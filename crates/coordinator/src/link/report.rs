@@ -25,12 +25,20 @@ impl Sent {
     pub(crate) fn of(value: Value) -> Self {
         match value {
             Value::ServerError(error) => {
-                let detail = error.details().unwrap_or_default();
+                let detail = without_arguments(error.details().unwrap_or_default());
                 Self::Failed(format!("{} {detail}", error.code()))
             }
             value => Self::Replied(value),
         }
     }
+}
+
+/// Cuts the error for an unknown command before its arguments. Those of `HELLO` include the password, and a client could
+/// take the words of a key for the node's own.
+fn without_arguments(error: &str) -> &str {
+    error
+        .split_once(", with args")
+        .map_or(error, |(start, _)| start)
 }
 
 /// A link's report on a request. Each request gets either `Final`, or `Overdue` followed by `Late` or `Unsent`.
