@@ -15,6 +15,7 @@ from pathlib import Path
 
 import changes
 import checker
+import defaults
 import faults
 import returns
 import sandbox
@@ -63,6 +64,19 @@ def with_failover(kind, home, seed, is_short):
     stage.serve_all_waiters(["roaming"], FAILOVER_PATIENCE_S)
 
 
+def with_defaults(kind, home, seed, is_short):
+    """Yields the stage, and then plays on it."""
+    chance = random.Random(f"{kind.__name__} at the defaults {seed}")
+    stage = Stage(kind(home, defaults.TTL_MS, is_durable=False, is_strict=False), chance)
+    yield stage
+    first = defaults.FAULTS[seed % len(defaults.FAULTS)]
+    for fault in [first, *chance.choices(defaults.FAULTS, k=0 if is_short else 2)]:
+        stage.serve_waiters(["busy"], ["roaming"], FAILOVER_PATIENCE_S)
+        defaults.strike(stage, fault)
+    if not is_short:
+        stage.serve_all_waiters(["roaming"], FAILOVER_PATIENCE_S)
+
+
 def with_quorum(size, home, seed, is_short):
     """Yields the stage, and then plays on it."""
     chance = random.Random(f"{size} {seed}")
@@ -88,6 +102,8 @@ def with_quorum(size, home, seed, is_short):
 LAYOUTS = {
     "sentinel": functools.partial(with_failover, Monitored),
     "cluster": functools.partial(with_failover, Sharded),
+    "sentinel-pair": functools.partial(with_defaults, Monitored),
+    "cluster-pair": functools.partial(with_defaults, Sharded),
     "quorum3": functools.partial(with_quorum, 3),
     "quorum5": functools.partial(with_quorum, 5),
 }

@@ -1,6 +1,6 @@
-"""The layouts with failover: a primary and two replicas, under Sentinels or as a shard.
+"""The layouts with failover: a primary and its replicas, under Sentinels or as a shard.
 
-They have the settings of docs/operate/failures.md.
+They have two replicas and the strict settings of docs/operate/failures.md, or one and the defaults.
 Site N is the hosts serverN, watcherN and clientN.
 """
 
@@ -19,25 +19,24 @@ class Replicated:
 
     watcher_count: int
 
-    def __init__(self, home, ttl_ms, is_durable):
+    def __init__(self, home, ttl_ms, is_durable, is_strict=True):
         self.home = home
         self.ttl_ms = ttl_ms
         # Long enough for a failover, its quiet time, and some grants.
         self.longest_fault_s = (DOWN_AFTER_MS + ttl_ms) / 1000 + 12
         self.clients = [f"client{site}" for site in range(3)]
-        servers = [f"server{site}" for site in range(3)]
+        servers = [f"server{site}" for site in range(3 if is_strict else 2)]
         watchers = [f"watcher{site}" for site in range(self.watcher_count)]
         self.network = Network([*servers, *watchers, *self.clients])
+        strict = {"lock.max-ttl": ttl_ms, "min-replicas-to-write": 1, "min-replicas-max-lag": 2}
         options = {
-            "lock.max-ttl": ttl_ms,
-            "min-replicas-to-write": 1,
-            "min-replicas-max-lag": 2,
+            **(strict if is_strict else {}),
             "masterauth": PASSWORD,
             "repl-diskless-sync-delay": 0,
             **(DURABLE if is_durable else {}),
         }
         self._set_up(servers, watchers, options)
-        wait_until("the primary has both replicas", self.has_both_replicas, interval=0.1)
+        wait_until("the primary has all replicas", self.has_all_replicas, interval=0.1)
         self.servers[0].call("LOCK.QUIET", "END")
 
     def _set_up(self, servers, watchers, options):
@@ -55,11 +54,11 @@ class Replicated:
         with contextlib.suppress(ConnectionError):
             fields = server.info("replication")
             if fields["role"] == "master":
-                return int(fields["min_slaves_good_slaves"])
+                return int(fields.get("min_slaves_good_slaves", fields["connected_slaves"]))
         return 0
 
-    def has_both_replicas(self):
-        return self.online_replicas(self.leader()) == 2
+    def has_all_replicas(self):
+        return self.online_replicas(self.leader()) == len(self.servers) - 1
 
     def leader(self):
         """The server that has the most replicas."""
@@ -78,7 +77,7 @@ class Monitored(Replicated):
         options = {**options, "replicaof": [primary.ip, PORT]}
         self.servers = [primary, *(self._start(host, options) for host in servers[1:])]
         # Sentinels look for further replicas only every ten seconds.
-        wait_until("the primary has both replicas", self.has_both_replicas, interval=0.1)
+        wait_until("the primary has all replicas", self.has_all_replicas, interval=0.1)
         lines = [
             f"sentinel monitor main {primary.ip} {PORT} 2",
             f"sentinel auth-pass main {PASSWORD}",
@@ -91,7 +90,7 @@ class Monitored(Replicated):
         ]
 
         def knows_all(sentinel):
-            return "slaves=2,sentinels=3" in sentinel.info("sentinel")["master0"]
+            return f"slaves={len(servers) - 1},sentinels=3" in sentinel.info("sentinel")["master0"]
 
         wait_until(
             "the Sentinels know everybody", lambda: all(map(knows_all, self.watchers)), interval=0.1
@@ -99,7 +98,7 @@ class Monitored(Replicated):
 
     def connection(self, site):
         """For application.py: the kind of client, its addresses, and one fixed address."""
-        return "sentinel", starting_at(site, self.watchers), self.servers[site].ip
+        return "sentinel", starting_at(site, self.watchers), starting_at(site, self.servers)[0]
 
 
 class Sharded(Replicated):
@@ -128,7 +127,7 @@ class Sharded(Replicated):
         self._wait_until_all_list(name, times=1)
         for replica in replicas:
             replica.call("CLUSTER", "REPLICATE", name.decode())
-        self._wait_until_all_list(name, times=3)
+        self._wait_until_all_list(name, times=len(servers))
 
     def _wait_until_all_list(self, name, times):
         def lists(node):
@@ -142,7 +141,7 @@ class Sharded(Replicated):
         return super().site(server) - {watcher.host for watcher in self.watchers}
 
     def connection(self, site):
-        return "cluster", starting_at(site, self.servers), self.servers[site].ip
+        return "cluster", starting_at(site, self.servers), starting_at(site, self.servers)[0]
 
 
 def starting_at(site, servers):

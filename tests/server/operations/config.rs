@@ -330,6 +330,7 @@ on_every_server! {
         }
         replica.wait_in_sync_with(&primary);
         assert_eq!(replica.call("REPLICAOF NO ONE"), "OK");
+        assert_eq!(replica.call("LOCK.QUIET END"), "OK");
         install(&version_before(), &libraries[0]);
         let primary = primary.restart();
         for server in [&replica, &primary] {

@@ -1028,6 +1028,7 @@ on_every_server! {
             .config("maxmemory", "16mb")
             .start();
         assert_eq!(server.call("REPLICAOF NO ONE"), "OK");
+        assert_eq!(server.call("LOCK.QUIET END"), "OK");
         assert!(server.call("LOCK.ACQUIRE k o 1000000").as_int() > 0);
         server.call("SETRANGE ballast 20000000 x");
         wait_until("the lock to be evicted", || server.call("EXISTS k") == 0);

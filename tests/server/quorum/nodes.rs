@@ -800,6 +800,8 @@ on_every_server! {
         wait_until("the replica to have the vote", || hold(&replica, "o").is_some());
         let refused = replica.call("LOCK.NODE VOTE other o 50000 5 8");
         assert_eq!(refused.error_code(), Some("READONLY"));
+        // The witness is a replica, to which the pause of plain locks would be announced.
+        assert_eq!(replica.call("CONFIG SET lock.failover-quiet 0"), "OK");
         assert_eq!(replica.call("REPLICAOF NO ONE"), "OK");
         let mut witness = replica.witness();
         for request in ["LOCK.NODE VOTE other o 50000 5 8", "LOCK.NODE SETTLE k o 50000 7 5 6"] {

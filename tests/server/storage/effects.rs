@@ -505,6 +505,7 @@ on_every_server! {
         // After promotion, existing holds stay valid and tokens keep rising.
         let highest = token(&replica, "own");
         assert_eq!(replica.call("REPLICAOF NO ONE"), "OK");
+        assert_eq!(replica.call("LOCK.QUIET END"), "OK");
         assert_eq!(replica.call("LOCK.ACQUIRE k x 100000"), Reply::NilBulk);
         assert_eq!(replica.call("LOCK.RELEASE k o"), 1);
         assert!(replica.call("LOCK.ACQUIRE k x 100000").as_int() > highest);

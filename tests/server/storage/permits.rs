@@ -71,6 +71,7 @@ on_every_server! {
         replica.wait_in_sync_with(&primary);
         assert_eq!(replica.snapshot(), primary.snapshot());
         assert_eq!(replica.call("REPLICAOF NO ONE"), "OK");
+        assert_eq!(replica.call("LOCK.QUIET END"), "OK");
         check_and_release(&replica, token);
     }
 

@@ -377,6 +377,7 @@ on_every_server! {
         }
         assert_eq!(replica.snapshot(), stored);
         assert_eq!(replica.call("REPLICAOF NO ONE"), "OK");
+        assert_eq!(replica.call("LOCK.QUIET END"), "OK");
         assert!(replica.call("LOCK.ACQUIRE k d 1 LIMIT 2").is_nil());
         assert_eq!(replica.call(("LOCK.RELEASE", "k", "a", "TOKEN", tokens[0])), 1);
         let token = replica.call("LOCK.ACQUIRE k d 100000 LIMIT 2").as_int();

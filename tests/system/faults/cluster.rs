@@ -4,11 +4,24 @@ use super::driver::Manners;
 use super::run::run;
 use super::stage::{LOCKS, Stage};
 use testkit::waiters::nobody_waits;
-use testkit::{Cluster, Flavour, MASTERS, Server, is_under_valgrind, on_every_server};
+use testkit::{Cluster, Flavour, MASTERS, Server, is_under_valgrind, on_every_server, wait_until};
 
 /// The redirects and errors that clients must expect from a cluster.
 const CLUSTER: Manners = Manners {
     errors: &["MOVED", "ASK", "TRYAGAIN", "UNBLOCKED", "CLUSTERDOWN"],
+    is_cluster: true,
+};
+
+/// A promoted replica pauses grants until the old primary's proof has arrived.
+const FAILED_OVER: Manners = Manners {
+    errors: &[
+        "MOVED",
+        "ASK",
+        "TRYAGAIN",
+        "UNBLOCKED",
+        "CLUSTERDOWN",
+        "QUIET",
+    ],
     is_cluster: true,
 };
 
@@ -95,6 +108,9 @@ impl Locks {
     /// Runs a planned failover, in which the primary waits for its replica to catch up.
     fn fail_over(&mut self, master: usize, stage: &Stage) {
         self.cluster.fail_over(master);
+        wait_until("the proof", || {
+            self.cluster.nodes[master].info_number("lock", "lock_quiet_ms") == 0
+        });
         for (key, (_, at)) in self.at.iter().enumerate() {
             if *at == master {
                 stage.send_to(key, self.cluster.nodes[master].port());
@@ -134,7 +150,7 @@ on_every_server! {
         let mut locks = Locks::start(flavour);
         let stage = locks.stage();
         let mut turn = 0;
-        run("cluster, CLUSTER FAILOVER", flavour, &stage, CLUSTER, |stage| {
+        run("cluster, CLUSTER FAILOVER", flavour, &stage, FAILED_OVER, |stage| {
             locks.fail_over(turn % MASTERS, stage);
             turn += 1;
             stage.wait_for_time(2_000);

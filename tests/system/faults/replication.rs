@@ -69,8 +69,9 @@ on_every_server! {
     /// Repeatedly kills the primary and promotes its replica under load. Grants that have not reached the replica may
     /// be lost, like any other write.
     fn lock_invariants_hold_except_lost_grants_when_killed_primary_is_replaced(flavour) {
-        let primary = Server::start(flavour);
-        let replica = Server::build(flavour).replica_of(&primary).start();
+        let build = || Server::build(flavour).config("lock.failover-quiet", "0");
+        let primary = build().start();
+        let replica = build().replica_of(&primary).start();
         let stage = Stage::new(&primary);
         let mut pair = Some((primary, replica));
         run("kill -9 of a primary", flavour, &stage, DEMOTED, |stage| {
@@ -80,7 +81,7 @@ on_every_server! {
                 assert_eq!(replica.call("REPLICAOF NO ONE"), "OK");
                 stage.send_all_to(replica.port());
             });
-            let next = Server::build(flavour).replica_of(&replica).start();
+            let next = build().replica_of(&replica).start();
             pair = Some((replica, next));
         });
         nobody_waits(&pair.expect("two servers").0);

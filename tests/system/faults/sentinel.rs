@@ -24,6 +24,8 @@ const SAFE: [(&str, &str); 3] = [
     ("min-replicas-max-lag", "1"),
 ];
 
+const UNPROTECTED: [(&str, &str); 1] = [("lock.failover-quiet", "0")];
+
 /// How the primary is taken out of service.
 #[derive(Clone, Copy)]
 enum Fate {
@@ -65,7 +67,7 @@ fn fail_over(class: &str, flavour: Flavour, fate: Fate, settings: &[(&str, &str)
             stage.move_all_to(replica.port());
             left
         };
-        let left = if settings.is_empty() {
+        let left = if settings == UNPROTECTED {
             stage.may_end_holds(replace)
         } else {
             replace()
@@ -90,11 +92,11 @@ fn says(server: &Server, line: &str) -> bool {
 
 on_every_server! {
     fn lock_invariants_hold_except_lost_grants_when_sentinel_replaces_killed_primary(flavour) {
-        fail_over("Sentinel, kill -9", flavour, Fate::Killed, &[]);
+        fail_over("Sentinel, kill -9", flavour, Fate::Killed, &UNPROTECTED);
     }
 
     fn lock_invariants_hold_except_lost_grants_in_manual_sentinel_failover(flavour) {
-        fail_over("SENTINEL FAILOVER", flavour, Fate::Replaced, &[]);
+        fail_over("SENTINEL FAILOVER", flavour, Fate::Replaced, &UNPROTECTED);
     }
 
     fn strict_settings_keep_mutual_exclusion_when_sentinel_replaces_killed_primary(flavour) {
