@@ -7,14 +7,6 @@ use crate::support::{
 use testkit::access::documented_rules;
 use testkit::{Flavour, Raw, Sentinels, Server, ServerBuilder, address, on_servers, wait_until};
 
-/// The ACL users that docs/reference/cli.md recommended for `doctor` and `failover` in release 0.1.3, without `+lock.qinfo`.
-const FORMER_USERS: [&str; 2] = [
-    "operator on >secret ~* +info +scan +dbsize +lock.info +lock.queue +lock.contended +lock.watched +lock.slowlog \
-     +select +asking +cluster|shards +lock.release +lock.doctor +pubsub|numsub +subscribe &__sentinel__:hello",
-    "maintainer on >secret +info +lock.quiet +failover +replicaof +pubsub|numsub +cluster|failover +config|get \
-     +config|set +config|rewrite +client|pause +client|unpause +client|kill +lock.doctor +acl|dryrun +client|list",
-];
-
 fn protected(flavour: Flavour) -> ServerBuilder {
     Server::build(flavour)
         .without_follower()
@@ -90,18 +82,15 @@ on_servers! {
         redis_lock(&last, "failover --to").arg(address(&replica)).fails(1, "is not a replica");
     }
 
-    fn doctor_and_failover_work_under_sentinel_with_acl_rules_of_an_older_release(flavour) needs(replicaof, own_config) {
+    fn failover_needs_a_sentinels_address_if_its_user_may_not_subscribe(flavour) needs(replicaof, own_config) {
         let primary = protected(flavour).start();
         let replicas = [(); 2].map(|()| protected(flavour).replica_of(&primary).start());
         await_replicas(&primary, 2);
         let sentinels = Sentinels::watch(flavour, primary.port(), &replicas.each_ref().map(Server::port));
         for server in replicas.iter().chain([&primary]) {
-            for user in FORMER_USERS {
-                assert_eq!(server.call(format!("ACL SETUSER {user}")), "OK");
-            }
+            add_documented_user(server, "maintainer");
+            assert_eq!(server.call("ACL SETUSER maintainer -subscribe"), "OK");
         }
-        let text = redis_lock(&primary, "doctor").envs(login("operator")).succeeds();
-        assert!(text.contains("until Sentinel has promoted"), "{text}");
         redis_lock(&primary, "failover --dry-run").envs(login("maintainer")).fails(64, "use --sentinel");
         let sentinel = urls([sentinels.ports()[0]]);
         redis_lock_at(&sentinel, "failover --dry-run --sentinel locks").envs(login("maintainer")).succeeds();

@@ -175,13 +175,13 @@ on_servers! {
     }
 
     /// With `lock.max-ttl` set, a new primary pauses grants (the quiet time). `failover` normally ends that pause with
-    /// the old primary's `LOCK.QUIET PROOF`. If the old primary lacks that command, `failover` must require
-    /// `--accept-quiet-time`. A server without the module stands in for such an old version.
+    /// the old primary's `LOCK.QUIET PROOF`. If the old primary lacks the module, `failover` must require
+    /// `--accept-quiet-time`.
     fn failover_from_a_primary_without_the_module_needs_accept_quiet_time(flavour) needs(replicaof, own_config) {
         let old = Server::build(flavour).without_module().without_follower().start();
         let new = Server::build(flavour).config("lock.max-ttl", "600000").replica_of(&old).start();
         wait_until("an online replica", || old.info("replication")["slave0"].contains("online"));
-        redis_lock(&old, "failover").fails(1, &format!("{} is too old for proofs", address(&old)));
+        redis_lock(&old, "failover").fails(1, &format!("{} has not loaded the module, and so has no proof", address(&old)));
         assert_eq!(new.info("replication")["role"], "slave");
         redis_lock(&old, "failover --timeout 30s --accept-quiet-time").fails(75, "stays quiet");
     }

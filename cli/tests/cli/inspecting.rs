@@ -171,15 +171,6 @@ on_servers! {
         assert_eq!(*server.call("LOCK.INFO b").field("holders"), 999);
     }
 
-    fn release_finds_a_shared_holder_on_an_old_module_without_info_token(flavour) needs(first_release, plaintext) {
-        let module = std::env::var("REDIS_LOCK_MODULE_0_1_3").unwrap();
-        let server = Server::build(flavour).without_module().config("loadmodule", &format!("\"{module}\"")).start();
-        server.call("LOCK.ACQUIRE b first 600000 SHARED");
-        let token = server.call("LOCK.ACQUIRE b second 600000 SHARED").as_int();
-        assert_eq!(redis_lock(&server, &format!("release b --token {token} --json")).json(0)["owner"], "second");
-        assert_eq!(server.call("LOCK.INFO b").field("owners").items()[0], "first");
-    }
-
     fn key_argument_may_be_literal_or_escaped_as_list_prints_it(flavour) {
         let server = Server::start(flavour);
         for key in [&br"App\Job"[..], br"App\tasks", br"a\\b", b"z\xff\t", EVIL] {

@@ -220,13 +220,6 @@ on_servers! {
         assert_eq!(server.dbsize(), 0);
     }
 
-    fn run_on_an_old_module_accepts_one_permit_and_asks_for_an_upgrade_for_more(flavour) needs(first_release, plaintext) {
-        let module = std::env::var("REDIS_LOCK_MODULE_0_1_3").unwrap();
-        let server = Server::build(flavour).without_module().config("loadmodule", &format!("\"{module}\"")).start();
-        redis_lock(&server, "run --limit 5 --permits 1 job -- true").exits(0);
-        redis_lock(&server, "run --limit 5 --permits 2 job -- true").fails(77, "upgrade redis-lock on all servers");
-    }
-
     /// A job with `--ttl 1h` runs normally after waiting in the queue. A lock granted from the queue can start with a
     /// short lease, which `run` must not mistake for a one-hour lease that is about to expire.
     fn run_with_a_one_hour_ttl_runs_its_job_after_waiting_in_the_queue(flavour) {
