@@ -34,6 +34,8 @@ mod resp3;
 mod run;
 #[cfg(target_os = "linux")]
 mod signals;
+#[cfg(target_os = "linux")]
+mod strays;
 mod support;
 mod top;
 mod troubleshooting;
