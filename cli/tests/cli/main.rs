@@ -25,6 +25,7 @@ mod outages;
 #[cfg(target_os = "linux")]
 mod overlap;
 mod page;
+mod passwords;
 mod private_keys;
 mod protected_mode;
 mod replica_cycles;
