@@ -8,6 +8,7 @@ mod node;
 pub(crate) mod node_table;
 mod options;
 mod shards;
+mod subscription;
 mod target;
 mod tls;
 

@@ -3,6 +3,7 @@
 mod clock;
 pub(crate) mod coordinator;
 pub(crate) mod discovery;
+mod hello;
 mod level;
 pub(crate) mod rights;
 pub(crate) mod sentinel_rights;

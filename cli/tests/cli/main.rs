@@ -16,6 +16,7 @@ mod doctor;
 mod environment;
 mod failover;
 mod habits;
+mod hellos;
 #[cfg(target_os = "linux")]
 mod images;
 mod inspecting;

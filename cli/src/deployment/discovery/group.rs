@@ -1,9 +1,9 @@
 //! A primary with its replicas, and how they are found through `INFO replication` and Sentinel.
 
 use crate::connect::{Address, Node, Target, in_parallel};
-use crate::deployment::is_same;
 use crate::deployment::sentinels::{self, Instance, View};
 use crate::deployment::server::{Info, Server};
+use crate::deployment::{hello, is_same};
 use crate::failure::{Failure, Result, status};
 
 /// A primary and its replicas. Includes the disconnected replicas that Sentinel or the cluster still lists.
@@ -238,8 +238,8 @@ impl Group {
         answers.into_iter().next().unwrap_or(Ok(None))
     }
 
-    /// Returns a Sentinel and its name for the primary. If `target.service` is not set, both are taken from the next
-    /// hello message on one of the servers.
+    /// Returns a Sentinel and its name for the primary. If `target.service` is not set, both are taken from the
+    /// hello messages on one of the servers.
     fn find_sentinel(&self, target: &Target) -> std::result::Result<(Node, String), Supervisor> {
         let unknown = |is_watched| {
             move |failure| Supervisor::Unknown {
@@ -253,8 +253,8 @@ impl Group {
         } else {
             let node = self.watched_server().map_err(unknown(false))?;
             let node = node.ok_or(Supervisor::Nobody)?;
-            let (address, service) = sentinels::read_hello(node).map_err(unknown(true))?;
-            target.seeds = vec![node.at(&address)];
+            let (addresses, service) = hello::find_sentinels(node).map_err(unknown(true))?;
+            target.seeds = addresses.iter().map(|address| node.at(address)).collect();
             service
         };
         let sentinel = target.connect_to_sentinel().map_err(unknown(true))?;
