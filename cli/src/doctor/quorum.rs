@@ -72,9 +72,11 @@ pub(super) fn examine(coordinator: &mut Member) -> Option<(Vec<Member>, Cost)> {
 
 fn no_vote(address: &Address, fault: &str) -> String {
     let remedy = if fault == "timed out" {
-        ". If that node is up but far away, raise quorum.node-timeout above its round trip on every coordinator."
+        ". If that node is up but far away, raise quorum.node-timeout above its round trip on every coordinator.".to_owned()
+    } else if coordinator::lacks_hello(fault) {
+        format!(". {}.", coordinator::RESTORE_HELLO)
     } else {
-        ""
+        String::new()
     };
     format!("This coordinator gets no vote from {address}: {fault}{remedy}")
 }
