@@ -121,6 +121,52 @@ on_servers! {
         assert!(has_line(&text, &[&address(&quorum[1]), "Nothing is wrong"]), "{text}");
     }
 
+    fn ready_and_doctor_fail_until_the_nodes_of_a_quorum_have_hello(flavour) needs(own_config) {
+        const LINE: &str = "rename-command HELLO \"\"";
+        let nodes = [(); 3].map(|()| {
+            let node = Server::build(flavour).aof().without_follower().config("quorum.node-timeout", "60000");
+            node.config("rename-command HELLO", "").start().into_new_node()
+        });
+        let list = nodes.each_ref().map(address).join(",");
+        for node in &nodes {
+            assert_eq!(node.call(("CONFIG", "SET", "quorum.nodes", &list)), "OK");
+        }
+        let remedy = "log in with HELLO: delete the rename-command line for it on that node, and restart the node";
+        redis_lock(&nodes[0], "ready").fails(1, remedy);
+        let (text, _) = redis_lock(&nodes[0], "doctor").exits(1);
+        for node in &nodes {
+            assert!(has_line(&text, &[&format!("no vote from {}", address(node)), remedy]), "{text}");
+        }
+
+        let nodes = nodes.map(|node| {
+            let file = node.dir().join("server.conf");
+            let text = std::fs::read_to_string(&file).unwrap();
+            std::fs::write(file, text.replace(LINE, &format!("quorum.nodes {list}"))).unwrap();
+            node.restart().into_new_node()
+        });
+        for check in ["ready", "doctor"] {
+            wait_until(check, || redis_lock(&nodes[0], check).output().unwrap().status.success());
+        }
+    }
+
+    fn doctor_says_that_renewed_locks_can_end_before_sentinel_promotes_a_replica(flavour) needs(replicaof, own_config) {
+        let primary = Server::build(flavour).without_follower().start();
+        let replica = Server::build(flavour).without_follower().replica_of(&primary).start();
+        let sentinels = Sentinels::watch(flavour, primary.port(), &[replica.port()]);
+        let forecast = || {
+            let report = redis_lock_at(&urls([sentinels.ports()[0]]), "doctor --best-effort --json").json(0);
+            report["crash"]["summary"][0].as_str().unwrap().to_owned()
+        };
+        sentinels.find_down_after(30_000);
+        let text = forecast();
+        let parts = ["can lose locks with a TTL below 1m30s", "Raise their TTL", "down-after-milliseconds to 5000"];
+        assert!(has_line(&text, &parts), "{text}");
+
+        sentinels.find_down_after(5_000);
+        let text = forecast();
+        assert!(text.contains("until Sentinel has promoted") && !text.contains("can lose locks"), "{text}");
+    }
+
     fn doctor_reports_a_high_latency_node_once_and_passes_after_its_advice(flavour) needs(own_config) {
         let nodes = [(); 3].map(|()| Server::build(flavour).aof().without_follower().start());
         let far = relay::Relay::to(nodes[2].port());
