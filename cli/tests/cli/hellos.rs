@@ -132,6 +132,8 @@ on_servers! {
         let id_of = |port| Raw::connect(port).unwrap().call("SENTINEL MYID").as_text().to_owned();
         let ids: Vec<String> = sentinels.ports().into_iter().map(id_of).collect();
         let mut forger = Forger::on(&primary);
+        // The Sentinels' user still counts as privileged, as it must where SLAVEOF is renamed.
+        assert_eq!(primary.call("ACL SETUSER default -slaveof"), "OK");
 
         // This user cannot list the others, and so cannot know who may publish.
         for server in [&primary, &replica] {
