@@ -16,6 +16,7 @@ mod doctor;
 mod environment;
 mod failover;
 mod habits;
+mod hellos;
 #[cfg(target_os = "linux")]
 mod images;
 mod inspecting;
@@ -25,6 +26,7 @@ mod outages;
 #[cfg(target_os = "linux")]
 mod overlap;
 mod page;
+mod passwords;
 mod private_keys;
 mod protected_mode;
 mod replica_cycles;
@@ -34,6 +36,8 @@ mod resp3;
 mod run;
 #[cfg(target_os = "linux")]
 mod signals;
+#[cfg(target_os = "linux")]
+mod strays;
 mod support;
 mod top;
 mod troubleshooting;
