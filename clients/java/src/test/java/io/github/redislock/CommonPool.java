@@ -7,6 +7,7 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ForkJoinPool;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.locks.Lock;
 
 /** Runs tests on a common pool whose futures run queued tasks while they wait. */
@@ -28,6 +29,31 @@ final class CommonPool {
         FutureTask<T> task = new FutureTask<>(work);
         ForkJoinPool.commonPool().execute(task);
         return task.get();
+    }
+
+    /**
+     * Blocks a worker until the returned task runs, without letting the pool add another. So it
+     * steals no task that the caller queues.
+     */
+    static Runnable occupyWorker() {
+        Semaphore started = new Semaphore(0);
+        Semaphore ended = new Semaphore(0);
+        ForkJoinPool.commonPool()
+                .execute(
+                        () -> {
+                            started.release();
+                            ended.acquireUninterruptibly();
+                        });
+        started.acquireUninterruptibly();
+        return ended::release;
+    }
+
+    static void belowFrames(int frames, Runnable task) {
+        if (frames == 0) {
+            task.run();
+        } else {
+            belowFrames(frames - 1, task);
+        }
     }
 
     /** Returns whether the current task gets into the lock, and leaves it again. */

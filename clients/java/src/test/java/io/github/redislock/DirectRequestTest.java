@@ -4,6 +4,10 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import io.github.redislock.internal.protocol.Protocol;
+import io.github.redislock.internal.protocol.Settings;
+import io.github.redislock.internal.transport.Caller;
+
 import org.apache.commons.pool2.PooledObject;
 import org.apache.commons.pool2.impl.DefaultPooledObject;
 import org.junit.jupiter.api.AfterEach;
@@ -22,6 +26,7 @@ import redis.clients.jedis.providers.PooledConnectionProvider;
 
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
@@ -149,6 +154,20 @@ class DirectRequestTest {
         }
         assertEquals(50, sockets.acquires.get());
         assertEquals(0, sockets.callersWrites.get());
+    }
+
+    /** In this way the record of a holder's stack adds little to the time of a free lock. */
+    @Test
+    void theCallersOwnWorkRunsOnceItsRequestIsSent() {
+        connect();
+        List<String> seen = new ArrayList<>();
+        for (int round = 0; sockets.callersWrites.get() == 0; round++) {
+            Caller caller = locks.acquirer.session.newCaller();
+            caller.runDuringDirectRequest(() -> seen.add("sent " + sockets.callersWrites.get()));
+            Settings settings = RedisLock.settingsOf(LockOptions.DEFAULT);
+            locks.acquirer.start("k" + round, "owner", settings, Protocol.FOREVER, caller).await();
+        }
+        assertEquals(List.of("sent 1"), seen);
     }
 
     private record Cost(int requests, int connections) {}

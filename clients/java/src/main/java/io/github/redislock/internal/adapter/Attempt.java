@@ -40,6 +40,9 @@ public final class Attempt {
     /** When the request joined its queue, by a clock of that queue and under its mutex. */
     public long queuedAt;
 
+    /** Brief work that {@link Adapter.Server#sendDirect} may do before it waits for the reply. */
+    public Runnable whileInFlight = () -> {};
+
     private final Scheduler scheduler;
     private State state = State.QUEUED;
     private long sentAt;

@@ -20,9 +20,19 @@ public final class Caller {
     /** Null once the call has made a request. Only the thread itself can find itself here. */
     private Thread thread;
 
+    /** Only the thread itself uses this field. */
+    Runnable duringDirectRequest = () -> {};
+
     Caller(Thread thread, boolean isPresent) {
         this.thread = thread;
         this.isPresent = isPresent;
+    }
+
+    /**
+     * Gives the thread brief work for the time between its direct request, if any, and the reply.
+     */
+    public void runDuringDirectRequest(Runnable work) {
+        duringDirectRequest = work;
     }
 
     /**
