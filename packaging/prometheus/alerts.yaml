@@ -70,13 +70,17 @@ groups:
             At the best-effort level, do not set lock.max-ttl or min-replicas-to-write on its advice:
             run redis-lock doctor --best-effort instead.
 
-      # Clients that wait get no error in a quiet time. Without lock.max-ttl there is no quiet time.
+      # Clients that wait get no error in a quiet time. The default pause after a failover ends before this fires.
       - alert: LockServerQuiet
         expr: redis_script_values{key="lock_quiet_ms"} > 0
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is in its quiet time and grants no locks: see LOCK.DOCTOR"
+          description: >-
+            With lock_quiet_reason 2, it was promoted, and waits for locks that it may lack to expire. With 6, it is fenced:
+            it misses a replica, may have been replaced, and renews no leases either. If the Sentinels name another
+            primary, move the clients there. Send LOCK.QUIET END only if no replica was promoted.
 
       - alert: LockEvicted
         expr: increase(redis_script_values{key="lock_evicted_locks"}[10m]) > 0

@@ -61,7 +61,7 @@ pub(super) fn judge(shards: &[Shard], reports: &mut [Report]) {
 
 /// Identifies a node's host by its lowest IP address. Host names are resolved, since nodes on the same host may
 /// announce different names.
-fn host_of(node: &Node) -> String {
+pub(super) fn host_of(node: &Node) -> String {
     let Some(address) = node.address() else {
         return node.to_string();
     };

@@ -1,5 +1,6 @@
 //! Checks the Sentinels that monitor a primary.
 
+use super::fence;
 use super::forecast::Replacement;
 use super::member::Member;
 use super::report::Report;
@@ -41,6 +42,7 @@ pub(super) fn judge(
     // not of the Sentinels.
     let lag_s = lags.filter(|lag| *lag > 0).fold(USUAL_LAG_S, u64::min);
 
+    fence::warn_of_shared_host(members, sentinels.iter().map(|(node, _)| node));
     let (mut reports, mut times, mut can_promote) = (Vec::new(), Vec::new(), false);
     for (node, view) in sentinels {
         let mut report = Report::new(&node);

@@ -167,6 +167,43 @@ on_servers! {
         assert!(text.contains("until Sentinel has promoted") && !text.contains("can lose locks"), "{text}");
     }
 
+    fn doctor_forecasts_the_pause_by_ttl_and_warns_if_it_is_off(flavour) needs(replicaof, own_config) {
+        let primary = Server::build(flavour).without_follower().start();
+        let replica = Server::build(flavour).without_follower().replica_of(&primary).start();
+        let report = redis_lock(&primary, "doctor --best-effort --json").json(0);
+        assert_eq!(report["crash"]["no_grants_ms"], 37_302);
+        assert!(report["crash"]["summary"][0].as_str().unwrap().contains("plus its TTL"), "{report}");
+
+        assert_eq!(replica.call("CONFIG SET lock.failover-quiet 0"), "OK");
+        let (text, _) = redis_lock(&primary, "doctor --best-effort").exits(0);
+        assert!(has_line(&text, &[&address(&replica), "any failover can grant a lock twice"]), "{text}");
+        assert!(!text.contains("plus its TTL"), "{text}");
+
+        assert_eq!(replica.call("CONFIG SET lock.failover-quiet 60000"), "OK");
+        assert_eq!(replica.call("REPLICAOF NO ONE"), "OK");
+        let left: i64 = replica.call("LOCK.ACQUIRE k a 30000").as_text().split(' ').nth(1).unwrap().parse().unwrap();
+        assert!((30_000..=37_302).contains(&left), "{left}");
+    }
+
+    fn doctor_warns_if_one_host_has_a_replica_and_most_sentinels(flavour) needs(replicaof, own_config) {
+        let primary = Server::build(flavour).without_follower().config("bind", "127.0.0.1 127.0.0.2").start();
+        let replica = Server::build(flavour).without_follower().replica_of(&primary).start();
+        let sentinels = Sentinels::watch(flavour, primary.port(), &[replica.port()]);
+        let warns = || {
+            let output = redis_lock_at(&urls([sentinels.ports()[0]]), "doctor --best-effort").output().unwrap();
+            let text = String::from_utf8(output.stdout).unwrap();
+            has_line(&text, &[&address(&replica), "Its host 127.0.0.1 also has 3 of the 3 Sentinels"])
+        };
+        assert!(!warns());
+        assert_eq!(replica.call(("REPLICAOF", "127.0.0.2", primary.port())), "OK");
+        for port in sentinels.ports() {
+            let monitor = format!("SENTINEL MONITOR locks 127.0.0.2 {} 2", primary.port());
+            assert_eq!(Raw::connect(port).unwrap().pipeline(["SENTINEL REMOVE locks", &monitor]), ["OK"; 2]);
+        }
+        sentinels.wait_until_ready(&[replica.port()]);
+        assert!(warns());
+    }
+
     fn doctor_reports_a_high_latency_node_once_and_passes_after_its_advice(flavour) needs(own_config) {
         let nodes = [(); 3].map(|()| Server::build(flavour).aof().without_follower().start());
         let far = relay::Relay::to(nodes[2].port());
