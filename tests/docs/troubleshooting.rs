@@ -98,9 +98,32 @@ fn errors_with_a_replica(flavour: Flavour) -> Vec<Reply> {
     vec![read_only, replies.pop().unwrap()]
 }
 
+/// Plays a Sentinel that has promoted the primary's silent replica.
+fn errors_of_a_replaced_primary(flavour: Flavour) -> Vec<Reply> {
+    let primary = Server::build(flavour).without_follower().start();
+    let replica = Server::build(flavour).replica_of(&primary).start();
+    wait_until("the replica to be online", || {
+        primary
+            .call("INFO replication")
+            .as_text()
+            .contains("state=online")
+    });
+    let _frozen = replica.pause();
+    let mut sentinel = primary.raw();
+    sentinel.call("CLIENT SETNAME sentinel-1-pubsub");
+    sentinel.call("SUBSCRIBE __sentinel__:hello");
+    let hello = format!("127.0.0.1,26379,1,1,shard,127.0.0.1,{},1", replica.port());
+    let acquire = || primary.call("LOCK.RACQUIRE k alice 1000");
+    wait_until("the fence", || {
+        primary.call(format!("PUBLISH __sentinel__:hello {hello}"));
+        acquire().error_code().is_some()
+    });
+    vec![acquire()]
+}
+
 on_every_server! {
     fn a_server_sends_each_error_that_the_page_quotes(flavour) needs(replicaof, own_config) {
-        let replies = [errors_without_the_module, errors_of_one_server, errors_with_a_replica].map(|provoke| provoke(flavour)).concat();
+        let replies = [errors_without_the_module, errors_of_one_server, errors_with_a_replica, errors_of_a_replaced_primary].map(|provoke| provoke(flavour)).concat();
         let page = Page::read("docs/troubleshooting.md").text;
         let section = page.split("\n## ").find(|section| section.starts_with("Errors from the server")).unwrap();
         let quotes: Vec<_> = section.lines().filter_map(|row| row.strip_prefix("| `")?.split('`').next()).collect();
