@@ -2,9 +2,10 @@
 //!
 //! A new primary normally grants no locks for a while (the quiet time), because it may not know all locks that are
 //! held. This command ends that time early by passing on the old primary's proof that no lock is missing
-//! (`LOCK.QUIET PROOF`). The servers verify the proof, and the command never ends a quiet time without one.
+//! (`LOCK.QUIET PROOF`). The servers verify the proof. Only in [`by_ttl`] does the command end a pause without one.
 
 mod before_stop;
+mod by_ttl;
 mod checks;
 mod clocks;
 mod direct;

@@ -1,8 +1,10 @@
 //! The steps of a failover: run the checks, promote a replica, let it grant locks at once by passing on the old
 //! primary's `LOCK.QUIET PROOF`, and save the new roles to the configuration files.
 
+use super::by_ttl::History;
 use super::checks::Checks;
 use super::options::{Options, SENTINEL_CHOOSES};
+use super::proof::Route;
 use super::sentinel::{self, Method, Sentinel};
 use super::shard::{Shard, announce};
 use super::{clocks, direct, gather, login, proof, saving, slots};
@@ -17,6 +19,16 @@ enum Plan {
     Plain(Address),
     Cluster(Address),
     Sentinel(Box<Sentinel>, Method),
+}
+
+impl Plan {
+    fn route(&self) -> Route {
+        match self {
+            Self::Plain(_) | Self::Sentinel(_, Method::Coordinated) => Route::Handover,
+            Self::Sentinel(_, Method::Paused) => Route::Program,
+            Self::Cluster(_) => Route::ClusterBus,
+        }
+    }
 }
 
 /// A failover that has passed its checks. Nothing has been changed yet.
@@ -58,7 +70,7 @@ pub(super) fn check(target: &Target, options: &Options) -> Result<Checked> {
     let mut checks = Checks::default();
     let group = find(target, options, &mut checks)?;
     let is_cluster = matches!(group.supervisor, Supervisor::Cluster(_));
-    let mut shard = Shard::new(group.servers, options.timeout, &mut checks)?;
+    let mut shard = Shard::new(group.servers, options, &mut checks)?;
     for replica in &mut shard.replicas {
         replica.needs_module = !options.without_module;
     }
@@ -70,7 +82,7 @@ pub(super) fn check(target: &Target, options: &Options) -> Result<Checked> {
     let without_proof = if options.accept_quiet_time || options.without_module {
         candidates.clone()
     } else {
-        proof::check(&mut shard, &candidates, is_cluster, &mut checks)?
+        proof::check(&mut shard, &candidates, plan.route(), &mut checks)?
     };
     // A successor without the module keeps no locks, and a stop hook has no operator who could act on the warning.
     if !options.without_module && !options.before_stop {
@@ -114,6 +126,7 @@ pub(super) fn carry_out(checked: Checked) -> Result<()> {
     if saves_roles {
         saving::rehearse(&mut shard)?;
     }
+    let history = History::read(&mut shard.old)?;
     let address = match &mut plan {
         Plan::Sentinel(sentinel, method) => sentinel::promote(&mut shard, sentinel, *method)?,
         Plan::Cluster(new) => direct::promote_in_cluster(&mut shard, new.clone(), is_repeatable)?,
@@ -131,7 +144,7 @@ pub(super) fn carry_out(checked: Checked) -> Result<()> {
     if matches!(plan, Plan::Plain(_)) {
         shard.repoint_replicas(&address);
     }
-    let proved = proof::carry(&mut shard, &address);
+    let proved = proof::carry(&mut shard, &address, plan.route(), history.as_ref());
     match &mut plan {
         Plan::Sentinel(sentinel, _) => shard.note(sentinel.await_end(&address, shard.timeout)),
         Plan::Cluster(_) => gather::gather(&mut shard, &address),

@@ -1,7 +1,9 @@
 //! The primary and replicas that take part in a failover. Chooses the replica to promote, and points the other replicas
 //! at it afterwards.
 
+use super::by_ttl;
 use super::checks::Checks;
+use super::options::Options;
 use crate::connect::Address;
 use crate::deployment::discovery::{Known, Link};
 use crate::deployment::{Info, Server, is_same};
@@ -53,10 +55,10 @@ pub(super) struct Shard {
 impl Shard {
     /// Builds the shard from the discovered `servers`, of which the first is the primary. Fails if the primary or one
     /// of its directly connected replicas could not be queried, or if the primary's state rules out a failover.
-    pub(super) fn new(servers: Vec<Known>, timeout: Duration, checks: &mut Checks) -> Result<Self> {
+    pub(super) fn new(servers: Vec<Known>, options: &Options, checks: &mut Checks) -> Result<Self> {
         let mut servers = servers.into_iter();
         let primary = servers.next().ok_or_else(|| Failure::failed("no server"))?;
-        let (old, info) = (Server::new(primary.node), primary.info?);
+        let (mut old, info) = (Server::new(primary.node), primary.info?);
         let (mut replicas, mut others) = (Vec::new(), Vec::new());
         for Known {
             node, info, link, ..
@@ -83,6 +85,7 @@ impl Shard {
                 }
             }
         }
+        let may_accept_pause = by_ttl::is_paused(&mut old, &info)?;
         let refuse = |problem: &str| Err(Failure::failed(format!("{} {problem}", old.node)));
         if let Some(primary) = info.primary() {
             return refuse(&format!("is a replica: its primary is {primary}"));
@@ -90,10 +93,15 @@ impl Shard {
         if info.is_failing_over() {
             return refuse("is in the middle of a failover: let it end, or send FAILOVER ABORT");
         }
-        if info.quiet_ms() > 0 {
+        if info.quiet_ms() > 0 && !(may_accept_pause && options.accept_quiet_time) {
             let left = duration(info.quiet_ms());
+            let remedy = if may_accept_pause {
+                ". Its successor would pause anew, which --accept-quiet-time allows"
+            } else {
+                ""
+            };
             return refuse(&format!(
-                "is quiet for another {left}, and has no proof to give until then"
+                "is quiet for another {left}, and has no proof to give until then{remedy}"
             ));
         }
         if replicas.is_empty() {
@@ -103,7 +111,7 @@ impl Shard {
             old,
             replicas,
             others,
-            timeout,
+            timeout: options.timeout,
             has_failed_steps: false,
         })
     }
