@@ -1,5 +1,5 @@
 //! Keeps `setup --best-effort` from weakening a strict deployment. One server without `lock.max-ttl` is enough for
-//! that, since it would grant locks at once after its promotion.
+//! that, since it would grant short leases early after its promotion.
 
 use super::instance::Running;
 use super::plan::Plan;

@@ -43,7 +43,7 @@ pub(super) fn check(config: &Config, running: &Running, level: Level, plan: &mut
     } else if running.info.has_module() {
         let cost = match level {
             Level::Strict => "costs a quiet time",
-            Level::BestEffort => "interrupts writes",
+            Level::BestEffort => "interrupts writes and can pause new locks",
         };
         plan.warn(format!(
             "Restarting a primary {cost}, and under Sentinel a failover undoes the new lines. Set up the replicas \

@@ -1,4 +1,4 @@
-//! Pauses the primary's writes while its whole shard is stopping.
+//! Pauses the primary's writes while its whole shard is stopping, or once it is left alone.
 //!
 //! The pause is short, and ends by itself unless a hook renews it. No hook sends `CLIENT UNPAUSE`, which would also end
 //! the pause of another hook, a failover or an operator.
@@ -73,6 +73,12 @@ impl Pause {
     pub(super) fn leave(mut self) {
         let _ = extend(&mut self.primary, self.since, LAST_LENGTH);
     }
+}
+
+/// Pauses writes for as long as a server needs to act on the signal that follows the hook's exit. An error is ignored,
+/// since the server stops either way.
+pub(super) fn until_stop(primary: &mut Server) {
+    let _ = extend(primary, Instant::now(), LENGTH);
 }
 
 fn extend(primary: &mut Server, since: Instant, length: Duration) -> Result<()> {

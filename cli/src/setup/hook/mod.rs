@@ -49,8 +49,10 @@ pub(super) fn install(
             None => format!("cannot find the server's service: {NEEDS_ROOT}"),
         })
     })?;
-    if !running.info.has_module() || running.settings.number(MIN_REPLICAS) == Some(0) {
-        plan.refuse("The server runs without the module or min-replicas-to-write. The hook works only at the strict level. First finish redis-lock setup, with its restart.");
+    if !running.info.has_module() {
+        plan.refuse(
+            "The server runs without the module. First finish redis-lock setup, with its restart.",
+        );
     }
     if !running.is_watched() && !running.is_in_cluster() {
         plan.refuse("The stop hook needs Sentinel or a cluster, since nothing else would move the clients to the new primary.");
@@ -99,11 +101,12 @@ pub(super) fn install(
     })
 }
 
-/// Under Sentinel, the hook keeps a restarted replica from being promoted. A crashed primary can then win over that
-/// replica, and without the append-only file it returns with older data.
+/// Under Sentinel and with `min-replicas-to-write`, the hook keeps a restarted replica from being promoted. A crashed
+/// primary can then win over that replica, and without the append-only file it returns with older data.
 fn warn_of_snapshots(running: &Running, plan: &mut Plan) {
     let lacking = without_append_only_file(running);
-    if running.is_watched() && !lacking.is_empty() {
+    let holds_back = running.is_watched() && running.settings.number(MIN_REPLICAS) != Some(0);
+    if holds_back && !lacking.is_empty() {
         let names: Vec<String> = lacking.iter().map(|(node, _)| node.to_string()).collect();
         plan.warn(format!(
             "The append-only file is off on {}. If the primary crashes while another host reboots, the hook can keep \
