@@ -33,11 +33,16 @@ impl History {
             let offset = info.field("second_repl_offset").parse::<u64>().ok();
             offset.filter(|_| info.field("master_replid2") == self.0)
         };
-        new.field("lock_quiet_reason") == PROMOTED
+        is_just_promoted(new)
             && old.is_linked()
             && old.field("master_replid") == new.field("master_replid")
             && end(old).zip(end(new)).is_some_and(|(old, new)| old <= new)
     }
+}
+
+/// Whether the server is still in the pause that its promotion began.
+pub(super) fn is_just_promoted(info: &Info) -> bool {
+    info.field("lock_quiet_reason") == PROMOTED
 }
 
 fn has_proof(old: &mut Server) -> Result<bool> {
