@@ -146,7 +146,12 @@ pub(super) fn carry_out(checked: Checked) -> Result<()> {
     }
     let proved = proof::carry(&mut shard, &address, plan.route(), history.as_ref());
     match &mut plan {
-        Plan::Sentinel(sentinel, _) => shard.note(sentinel.await_end(&address, shard.timeout)),
+        Plan::Sentinel(sentinel, method) => {
+            shard.note(sentinel.await_end(&address, shard.timeout));
+            if *method == Method::Coordinated {
+                sentinel::release_clients(&mut shard.old);
+            }
+        }
         Plan::Cluster(_) => gather::gather(&mut shard, &address),
         Plan::Plain(_) => {}
     }

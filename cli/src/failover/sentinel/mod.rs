@@ -7,11 +7,11 @@ pub(super) use leader::Sentinel;
 pub(super) use plan::{Method, plan};
 
 use super::direct;
-use super::shard::Shard;
+use super::shard::{Shard, announce};
 use crate::connect::Address;
-use crate::deployment::wait_for;
+use crate::deployment::{Server, wait_for};
 use crate::failure::{Failure, Result, report};
-use crate::reply::text_field;
+use crate::reply::{info_field, text_field};
 
 const PING_PERIOD: &str = "repl-ping-replica-period";
 
@@ -45,6 +45,18 @@ fn promote_coordinated(shard: &mut Shard, sentinel: &mut Sentinel) -> Result<Add
         shard.note(cancelled);
     }
     outcome
+}
+
+/// Ends the pause of writes that a coordinated failover can leave on the old primary, where it blocks clients and
+/// replication for up to `failover-timeout`. Errors are ignored, since the pause also ends by itself.
+pub(super) fn release_clients(old: &mut Server) {
+    let clients = old.call_idempotent(("INFO", "clients"));
+    if clients.is_ok_and(|info| info_field(&info, "paused_actions") == Some("write")) {
+        let _ = old.call_idempotent(("CLIENT", "KILL", "TYPE", "normal"));
+        if old.call_idempotent(("CLIENT", "UNPAUSE")).is_ok() {
+            announce(format!("{} no longer blocks its clients", old.node));
+        }
+    }
 }
 
 /// Has Sentinel promote a replica while writes are paused on the old primary. Without the pause, the old primary would
