@@ -22,8 +22,9 @@ sentinel:
           - while redis-cli -p 6379 PING; do sleep 1; done
 
 replica:
+  # At the best-effort level, 2 is enough for rollouts. Replacing a crashed primary needs three Sentinels.
   replicaCount: 3
-  # With two pods gone, the primary refuses all writes.
+  # With two pods gone, a strict primary refuses all writes.
   pdb: {create: true, maxUnavailable: 1}
   # Kubernetes drops a hook's output, so tee adds it to the server's log.
   lifecycleHooks:
@@ -52,6 +53,7 @@ replica:
   extraVolumeMounts: *modules
 
 # These settings are for new servers. On a volume that has only a snapshot, a server starts empty.
+# For the best-effort level, delete `max-ttl 60000` and both `min-replicas` lines.
 commonConfiguration: |-
   loadmodule /modules/libredis_lock.so max-ttl 60000
   appendonly yes

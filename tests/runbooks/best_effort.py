@@ -197,9 +197,9 @@ def lose_the_replica(operator):
     replica.wait_until_synced()
 
 
-def upgrade(operator):
+def upgrade(operator, module=MODULE, version=CURRENT):
     deployment = operator.deployment
-    operator.install(MODULE)
+    operator.install(module)
     if isinstance(deployment, Single):
         operator.follow(operator.primary(), "INFO lock", "upgrade.md")
     else:
@@ -207,7 +207,17 @@ def upgrade(operator):
         text, program = runbook.restart_shard(deployment), operator.options.program
         output = runbook.run(deployment, text, program, ssh=restart, update_dns=lambda _: None)
         assert_no_strict_words(output)
-    assert all(server.info("lock")["lock_version"] == CURRENT for server in deployment.servers)
+    assert all(server.info("lock")["lock_version"] == version for server in deployment.servers)
+
+
+def install_roll_back_and_upgrade(options, flavour, layout):
+    """No step pauses locking, although no old primary has a proof that its successor can use."""
+    with at_best_effort(options, flavour, layout, MODULE) as operator:
+        token = operator.primary().call("LOCK.ACQUIRE", LOCK, "alice", HOUR_MS)
+        for release in ((options.last / MODULE.name, options.last.name), (MODULE, CURRENT)):
+            upgrade(operator, *release)
+            assert operator.primary().call("LOCK.ACQUIRE", f"{LOCK}:{release[1]}", "bob", HOUR_MS)
+        assert operator.primary().lock(LOCK)["token"] == token
 
 
 def set_up_to_removal(options, flavour, layout):

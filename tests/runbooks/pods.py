@@ -23,10 +23,17 @@ class Pods(Monitored):
     def _security(self, maintainer_rules: str = "") -> list[str]:
         lines = VALUES.partition("commonConfiguration: |-\n")[2].splitlines()
         settings = [line.strip() for line in lines if "loadmodule" not in line]
+        settings = [line for line in settings if self.is_protected or "min-replicas" not in line]
         return [f"requirepass {PASSWORD}", f"masterauth {PASSWORD}", *settings]
 
     def _sentinel_security(self) -> list[str]:
         return [f"requirepass {PASSWORD}", f"sentinel auth-pass main {PASSWORD}"]
+
+
+class TwoPodsAtTheDefaults(Pods):
+    is_protected = False
+    replicas = 1
+    sentinel_count = 2
 
 
 @contextlib.contextmanager
@@ -71,9 +78,9 @@ def replace_pod(program: Path, shard: Pods, number: int, login: dict[str, str]) 
     )
 
 
-def rollout(options: argparse.Namespace, flavour: str) -> None:
+def rollout(options: argparse.Namespace, flavour: str, layout: type[Pods]) -> None:
     """The chart gives the password as a file, or as a variable if it is told to."""
-    with deployed(Pods, flavour) as shard:
+    with deployed(layout, flavour) as shard:
         file = shard.home / "password"
         file.write_text(PASSWORD)
         logins = [{"REDIS_PASSWORD_FILE": str(file)}, {"REDIS_PASSWORD": PASSWORD}]

@@ -232,6 +232,8 @@ def refused_proof(options, flavour):
     with deployed(Replicated, flavour, **PATIENT) as deployment:
         old, new, _ = deployment.servers
         old.call("CONFIG", "SET", "lock.max-ttl", 0)
+        # Otherwise the checks would see that the old primary has no proof, and refuse the failover.
+        old.call("ACL", "SETUSER", "default", "-config|get")
         store_data(old)
         before, moves = old.info("server")["run_id"], []
         text = runbook.restart_shard(deployment, "--timeout 10")

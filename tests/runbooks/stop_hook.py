@@ -8,9 +8,11 @@ import contextlib
 from functools import partial
 from pathlib import Path
 
+import default_stops
 import reboots
 from stop_layouts import (
     Cluster,
+    ClusterAtTheDefaults,
     ClusterOfFive,
     ClusterWithoutPersistence,
     ClusterWithSnapshots,
@@ -18,6 +20,7 @@ from stop_layouts import (
     LaxClusterWithSnapshots,
     Plain,
     Sentinel,
+    SentinelAtTheDefaults,
     SentinelOfFive,
     SentinelOfTwo,
     SentinelSavingAtStop,
@@ -263,6 +266,9 @@ CHEAP = [
     *((primary_first, layout) for layout in (Sentinel, Cluster)),
     *((successor_stops, layout) for layout in (Sentinel, Cluster)),
     *((unfinished_files, layout) for layout in (Sentinel, Cluster)),
+    (default_stops.rolling_restart, SentinelAtTheDefaults),
+    (default_stops.rolling_restart, ClusterAtTheDefaults),
+    (default_stops.restart_with_old_hooks_on_the_replica, SentinelAtTheDefaults),
     (sentinel_stops_too, Sentinel),
     (dead_link, SentinelWithProxy),
     (same_primary_twice, StockCluster),
@@ -295,6 +301,8 @@ WHOLE_SHARD = [
 # The same, but the outage takes about a lease or more, so the lock may expire.
 LONG_OUTAGE = [
     (reboots.reboot, SentinelOfTwo),
+    (default_stops.reboot_and_the_replica_is_promoted, SentinelAtTheDefaults),
+    (default_stops.reboot_just_after_the_handover, SentinelAtTheDefaults),
     *((reboots.reboot_and_the_first_is_promoted, layout) for layout in (Sentinel, LaxCluster)),
     (reboots.reboot_during_the_promotion, SentinelWithSnapshots),
     (reboots.reboot_with_old_hooks_on_the_primary, Sentinel),
@@ -308,14 +316,16 @@ COSTLY = [
     (frozen_replica_and_the_other_restarts, Sentinel),
     (just_frozen_replica_and_the_other_restarts, Sentinel),
     (bare_failover, Sentinel),
+    (default_stops.replica_leaves_during_the_search, SentinelAtTheDefaults),
     (whole_shard_in_reverse, Sentinel),
     (whole_shard_with_the_successor_last, Sentinel),
     (hook_on_the_primary_alone, Sentinel),
     (primary_restarts, Plain),
 ]
-# The gate's cases: a rolling restart, and a reboot under Sentinel and of a cluster.
+# The gate's cases: a rolling restart at each level, and a reboot under Sentinel and of a cluster.
 SAMPLE = [
     (replicas_first, Sentinel, "redis"),
+    (default_stops.rolling_restart, SentinelAtTheDefaults, "redis"),
     (reboots.reboot, Sentinel, "redis"),
     (reboots.reboot, LaxClusterWithSnapshots, "valkey"),
 ]
@@ -384,7 +394,7 @@ def main():
     parser.add_argument("program", type=Path, help="absolute path of redis-lock")
     parser.add_argument("--old", type=Path, help="absolute path of the last release's redis-lock")
     parser.add_argument("--quick", action="store_true", help="a few cases, only with the hook")
-    parser.add_argument("--sample", action="store_true", help="three of the quick cases")
+    parser.add_argument("--sample", action="store_true", help="four of the quick cases")
     parser.add_argument("--verbose", action="store_true", help="show what the hooks print")
     parser.add_argument("--on", nargs="*", help="run every case on these servers, or on `all`")
     parser.add_argument("-k", nargs="*", default=[""], help="run the cases with any of these words")

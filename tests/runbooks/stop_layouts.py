@@ -1,7 +1,7 @@
 """The shards on which the stop hook is tested."""
 
 from testkit import Proxy, wait_until
-from testkit.deployments import Monitored, Replicated, Sharded
+from testkit.deployments import Installed, Monitored, Replicated, Sharded
 
 
 class Plain(Replicated):
@@ -58,6 +58,24 @@ class SentinelWithProxy(Sentinel):
 
 class SentinelOfTwo(Sentinel):
     replicas = 1
+
+
+class AtTheDefaults(Plain):
+    """One replica, and neither lock.max-ttl nor min-replicas-to-write."""
+
+    is_protected = False
+    replicas = 1
+
+    def _start_protected(self, *lines: str, needs_replicas: bool = False) -> Installed:
+        return super()._start_protected(*lines)
+
+
+class SentinelAtTheDefaults(AtTheDefaults, Sentinel):
+    pass
+
+
+class ClusterAtTheDefaults(AtTheDefaults, Cluster):
+    pass
 
 
 class SentinelOfFive(Sentinel):

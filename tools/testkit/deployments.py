@@ -205,6 +205,8 @@ class Replicated(Deployment):
 class Monitored(Replicated):
     """The same under three Sentinels, which call the primary `main`."""
 
+    sentinel_count = 3
+
     def _set_up(self) -> None:
         super()._set_up()
         lines = (
@@ -214,10 +216,11 @@ class Monitored(Replicated):
             f"sentinel failover-timeout main {self.timeout_s * 2000}",
             *self._sentinel_security(),
         )
-        self.sentinels = [self._start(*lines, modules=[]) for _ in range(3)]
+        self.sentinels = [self._start(*lines, modules=[]) for _ in range(self.sentinel_count)]
 
         def knows_all(sentinel: Installed) -> bool:
-            return f"slaves={self.replicas},sentinels=3" in sentinel.info("sentinel")["master0"]
+            counts = f"slaves={self.replicas},sentinels={self.sentinel_count}"
+            return counts in sentinel.info("sentinel")["master0"]
 
         wait_until("the Sentinels know everybody", lambda: all(map(knows_all, self.sentinels)))
 

@@ -269,6 +269,20 @@ on_servers! {
         assert_eq!(new.info("replication")["role"], "master");
     }
 
+    fn failover_from_a_paused_primary_needs_accept_quiet_time_and_keeps_the_pause(flavour) needs(replicaof, own_config) {
+        let build = || Server::build(flavour).without_follower().config("lock.failover-quiet", "600000");
+        let first = build().start();
+        let old = build().replica_of(&first).start();
+        assert_eq!(old.call("REPLICAOF NO ONE"), "OK");
+        let new = build().replica_of(&old).start();
+        wait_until("an online replica", || old.info("replication")["slave0"].contains("online"));
+        // The old primary now has no proof, which must not make the command end the pause itself.
+        assert_eq!(old.call("CONFIG SET lock.failover-quiet 0"), "OK");
+        redis_lock(&old, "failover").fails(1, "which --accept-quiet-time allows");
+        redis_lock(&old, "failover --accept-quiet-time --timeout 4s").fails(75, "stays quiet");
+        assert!(new.info_number("lock", "lock_quiet_ms") > 0);
+    }
+
     fn a_failed_failover_reports_the_quiet_time_that_it_caused(flavour) needs(replicaof, own_config) {
         let servers = protected(flavour);
         hide_logins(&servers);
@@ -317,6 +331,25 @@ on_servers! {
 
 on_servers! {
     [redis_7_0]
+
+    fn failover_at_the_defaults_ends_the_pause_without_a_proof_or_warns_that_it_may_not(flavour) needs(replicaof, own_config) {
+        let old = Server::build(flavour).without_follower().config("lock.failover-quiet", "0").start();
+        let new = Server::build(flavour).without_follower().replica_of(&old).start();
+        let _sentinels = Sentinels::watch(flavour, old.port(), &[new.port()]);
+        for server in [&old, &new] {
+            assert_eq!(server.call("ACL SETUSER operator on >secret ~* &* +@all -lock.quiet"), "OK");
+        }
+        let fail_over = |options| {
+            let mut command = redis_lock(&old, &format!("failover --timeout 20s {options}"));
+            command.envs(login("operator"));
+            command
+        };
+        fail_over("--dry-run").fails(0, "will make each new lock wait");
+        fail_over("--dry-run").fails(0, "send ACL SETUSER operator +lock.quiet");
+        assert_eq!(new.call("ACL SETUSER operator +lock.quiet"), "OK");
+        fail_over("").succeeds();
+        assert!(new.raw().call("LOCK.ACQUIRE a alice 600000").as_int() > 0);
+    }
 
     /// The proxy keeps the demoted primary from synchronising until it has refused a request for its proof. Valkey's
     /// Sentinel would wait for that link in a coordinated failover, so its user lacks the permission for one.
