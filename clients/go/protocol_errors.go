@@ -52,13 +52,13 @@ type fullCoordinator struct{ error }
 
 func (e fullCoordinator) Unwrap() error { return e.error }
 
-func isFull(err error) bool {
-	return errorCode(err) == "ERR" && strings.Contains(err.Error(), "ERR max number of clients")
-}
+func isFull(err error) bool { return replyStartsWith(err, "ERR max number of clients") }
 
-func isUnknownCommand(err error) bool {
-	return errorCode(err) == "ERR" && strings.Contains(err.Error(), "unknown command")
-}
+func isUnknownCommand(err error) bool { return replyStartsWith(err, "ERR unknown command") }
+
+// replyStartsWith reports whether err is an error reply with this prefix. Later words prove nothing, because a reply
+// can quote a key.
+func replyStartsWith(err error, prefix string) bool { return strings.HasPrefix(errorText(err), prefix) }
 
 var errUnexpectedReply = errors.New("redislock: unexpected reply")
 
@@ -72,6 +72,12 @@ func isClientClosed(err error) bool { return errors.Is(err, redis.ErrClosed) }
 
 // errorCode returns the first word of an error reply, and "" for any other error.
 func errorCode(err error) string {
+	code, _, _ := strings.Cut(errorText(err), " ")
+	return code
+}
+
+// errorText returns the server's text of an error reply, and "" for any other error.
+func errorText(err error) string {
 	if err == nil { // Return early, because errors.As would make reply escape to the heap.
 		return ""
 	}
@@ -79,8 +85,7 @@ func errorCode(err error) string {
 	if !errors.As(err, &reply) || errors.Is(err, redis.Nil) {
 		return ""
 	}
-	code, _, _ := strings.Cut(reply.Error(), " ")
-	return code
+	return reply.Error()
 }
 
 // needsLookup reports whether err suggests a failover, so that the client should look up the primary again.
@@ -102,30 +107,26 @@ func isTransient(err error) bool {
 	case "ERR":
 		return errors.As(err, &fullCoordinator{})
 	case "NOQUORUM":
-		return !ttlRefusal.MatchString(err.Error())
+		return !strings.Contains(err.Error(), "lock.quorum-max-ttl allows")
 	}
 	return needsLookup(err)
 }
 
 // ttlRefusal matches the error for a TTL above lock.max-ttl or lock.quorum-max-ttl. The text has to be matched, because
 // that error has no code of its own.
-var ttlRefusal = regexp.MustCompile(`max-ttl allows(?:: (\d+) ms)?`)
+var ttlRefusal = regexp.MustCompile(`max-ttl allows: (\d+) ms`)
 
-func isTTLRefusal(err error) bool { return allowedTTL(err, holder{}) > 0 }
+func isTTLRefusal(err error) bool { return allowedTTL(err) > 0 }
 
-// allowedTTL returns the TTL to try next if err says that the requested TTL is too long, and otherwise 0. Older modules
-// do not state their maximum in the error, so the TTL is halved for them.
-func allowedTTL(err error, h holder) time.Duration {
-	if code := errorCode(err); code != "ERR" && code != "NOQUORUM" {
+// allowedTTL returns the TTL to try next if err says that the requested TTL is too long, and otherwise 0.
+func allowedTTL(err error) time.Duration {
+	if !replyStartsWith(err, "ERR ttl ") && errorCode(err) != "NOQUORUM" {
 		return 0
 	}
 	var lowest time.Duration
 	// A coordinator's error can quote the limits of several nodes. Use the lowest.
 	for _, refusal := range ttlRefusal.FindAllStringSubmatch(err.Error(), -1) {
 		limit := milliseconds(parseNumber(refusal[1]))
-		if limit <= 0 {
-			limit = max((h.ttl / 2).Truncate(time.Millisecond), minGuessedTTL, h.minHold)
-		}
 		lowest = min(limit, cmp.Or(lowest, limit))
 	}
 	return lowest
@@ -139,10 +140,8 @@ func explain(err error) error {
 		return fmt.Errorf("%w: %w", ErrDeadlock, err)
 	case code == "QUEUEFULL":
 		return fmt.Errorf("%w: %w", ErrQueueFull, err)
-	case code == "ERR" && strings.Contains(err.Error(), "unknown command 'LOCK.Q"):
+	case replyStartsWith(err, "ERR unknown command 'LOCK.Q"):
 		return fmt.Errorf("redislock: the redis-lock module is not loaded: a coordinator needs libredis_quorum.so: %w", err)
-	case code == "ERR" && strings.Contains(err.Error(), "unknown option 'PERMITS'"):
-		return fmt.Errorf("redislock: to take several permits, upgrade the redis-lock module to 0.1.7 or later: %w", err)
 	case isUnknownCommand(err):
 		return fmt.Errorf("redislock: the redis-lock module is not loaded: %w", err)
 	}
