@@ -52,6 +52,25 @@ def replica_leaves_during_the_search(shard: AtTheDefaults, systemd: Systemd) -> 
     assert not systemd.has_logged("cannot ask the Sentinels")
 
 
+def primary_leaves_during_the_search(shard: AtTheDefaults, systemd: Systemd) -> None:
+    """The replica stops before Sentinel can promote it."""
+    primary, replica = shard.servers
+
+    def hook_is_listening() -> bool:
+        channel = ("PUBSUB", "NUMSUB", "__sentinel__:hello")
+        return any(server.call(*channel)[1] > len(shard.sentinels) for server in shard.servers)
+
+    for server in shard.servers:
+        server.call("CLIENT", "PAUSE", 60_000, "WRITE")
+    with systemd.restarting(replica):
+        if systemd.hooked:
+            wait_until("the hook waits for a hello message", hook_is_listening)
+        primary.crash()
+    primary.start_again()
+    assert systemd.has_logged("the primary does not reply") == bool(systemd.hooked)
+    assert not systemd.has_logged("cannot ask the Sentinels")
+
+
 def restart_with_old_hooks_on_the_replica(shard: AtTheDefaults, systemd: Systemd) -> None:
     systemd.with_old_hook = shard.servers[1:]
     rolling_restart(shard, systemd)

@@ -316,6 +316,7 @@ COSTLY = [
     (frozen_replica_and_the_other_restarts, Sentinel),
     (just_frozen_replica_and_the_other_restarts, Sentinel),
     (bare_failover, Sentinel),
+    (default_stops.primary_leaves_during_the_search, SentinelAtTheDefaults),
     (default_stops.replica_leaves_during_the_search, SentinelAtTheDefaults),
     (whole_shard_in_reverse, Sentinel),
     (whole_shard_with_the_successor_last, Sentinel),

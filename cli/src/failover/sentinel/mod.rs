@@ -7,6 +7,7 @@ pub(super) use leader::Sentinel;
 pub(super) use plan::{Method, plan};
 
 use super::direct;
+use super::proof::Quiet;
 use super::shard::{Shard, announce};
 use crate::connect::Address;
 use crate::deployment::{Server, wait_for};
@@ -47,9 +48,12 @@ fn promote_coordinated(shard: &mut Shard, sentinel: &mut Sentinel) -> Result<Add
     outcome
 }
 
-/// Ends the pause of writes that a coordinated failover can leave on the old primary, where it blocks clients and
-/// replication for up to `failover-timeout`. Errors are ignored, since the pause also ends by itself.
+/// Ends the pause of writes that a coordinated failover can leave on an old primary without `lock.max-ttl`, where it
+/// blocks clients for up to `failover-timeout`. Errors are ignored, since the pause also ends by itself.
 pub(super) fn release_clients(old: &mut Server) {
+    if Quiet::of(old).is_ok_and(|quiet| quiet == Quiet::Fixed) {
+        return;
+    }
     let clients = old.call_idempotent(("INFO", "clients"));
     if clients.is_ok_and(|info| info_field(&info, "paused_actions") == Some("write")) {
         let _ = old.call_idempotent(("CLIENT", "KILL", "TYPE", "normal"));
