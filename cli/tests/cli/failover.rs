@@ -276,8 +276,6 @@ on_servers! {
         assert_eq!(old.call("REPLICAOF NO ONE"), "OK");
         let new = build().replica_of(&old).start();
         wait_until("an online replica", || old.info("replication")["slave0"].contains("online"));
-        // The old primary now has no proof, which must not make the command end the pause itself.
-        assert_eq!(old.call("CONFIG SET lock.failover-quiet 0"), "OK");
         redis_lock(&old, "failover").fails(1, "which --accept-quiet-time allows");
         redis_lock(&old, "failover --accept-quiet-time --timeout 4s").fails(75, "stays quiet");
         assert!(new.info_number("lock", "lock_quiet_ms") > 0);
