@@ -102,7 +102,8 @@ func Wait(wait time.Duration) Option {
 
 // FailoverTimeout sets how long Acquire keeps retrying after the [Wait] time is over if the server does not answer, as
 // during a failover or a stall. The default and minimum is one second. If this option is set, [Lock.Release] also
-// blocks for at most this long, and then continues in the background.
+// blocks for at most this long, and then continues in the background. And a call that does not wait then retries in
+// the server's quiet time too, and fails with the server's error instead of [ErrBusy].
 func FailoverTimeout(timeout time.Duration) Option {
 	return func(s *settings) { s.failoverTimeout = min(max(timeout, grace), maxTime/2) }
 }

@@ -100,6 +100,7 @@ def old_primary_is_back_while_sentinel_is_silent(trial):
         "Sentinel has announced the new primary",
         lambda: int(fields_of(sentinel.call("SENTINEL", "MASTER", "main"))["port"]) == new.port,
     )
+    new.call("LOCK.QUIET", "END")
     occupy(new, "k")
     # Clients that listen to Sentinel act on the announcement meanwhile.
     time.sleep(SLACK_S)

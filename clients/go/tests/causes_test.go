@@ -68,7 +68,7 @@ func wantCause(t *testing.T, address string, isRight func(error) bool, options .
 
 func TestErrBusyDoesNotCallAFreeLockTaken(t *testing.T) {
 	inQuietTime := newServer(t, "--lock.max-ttl", "600000")
-	_, err := redislock.New(inQuietTime).Acquire(t.Context(), "k", redislock.Wait(0), redislock.FailoverTimeout(time.Minute))
+	_, err := redislock.New(inQuietTime).Acquire(t.Context(), "k", redislock.Wait(time.Millisecond), redislock.FailoverTimeout(time.Minute))
 	if !errors.Is(err, redislock.ErrBusy) || err.Error() != "redislock: lock was not granted in time" {
 		t.Error(err)
 	}

@@ -155,14 +155,14 @@ def test_a_dropped_lock_is_logged_unless_it_is_meant_to_expire(client, caplog):
     assert 'lock "leader\\n" is no longer renewed: nothing refers' in caplog.text
 
 
-def test_a_try_in_a_quiet_time_is_logged(caplog):
+def test_a_try_in_a_quiet_time_is_logged_once(caplog):
     with temporary(Server, "--lock.max-ttl", 60_000) as server:
         client = redis.Redis(port=server.port)
-        for key, hold in ("first", 0), ("second", 0), ("job", 1):
-            assert not Lock(client, key, hold_at_least=hold).try_acquire()
+        for key in "first", "second":
+            assert not Lock(client, key).try_acquire()
     text = " is free but was not granted: QUIET"
     logged = [each.partition(text)[0] for each in caplog.messages if text in each]
-    assert logged == ['lock "first"', 'lock "job"']
+    assert logged == ['lock "first"']
 
 
 def test_a_wait_with_a_limit_logs_the_cause_of_an_outage(server, client, caplog):

@@ -331,18 +331,6 @@ fn logged(start: &str) -> usize {
 }
 
 #[tokio::test]
-async fn a_limit_that_shared_removes_is_logged_once() -> Outcome {
-    record_warnings();
-    let locks = MemoryServer::new().locks();
-    let _semaphore = Lock::new("pool").shared().limit(1);
-    let reader = || Lock::new("pool").limit(1).shared();
-    let _first = reader().acquire(&locks).await?;
-    assert!(reader().try_acquire(&locks).await?.is_some());
-    assert_eq!(logged(r#"lock "pool" has no limit: "#), 1);
-    Ok(())
-}
-
-#[tokio::test]
 async fn pending_events_are_bounded_and_failures_are_logged() -> Outcome {
     record_warnings();
     let server = MemoryServer::new();

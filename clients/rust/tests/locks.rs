@@ -115,6 +115,12 @@ fn somebody_may_hold_a_lock() {
     let _ = Lock::new("k").limit(0);
 }
 
+#[test]
+#[should_panic = "call only one of limit() and shared()"]
+fn shared_does_not_remove_a_limit() {
+    let _ = Lock::new("k").limit(2).shared();
+}
+
 async fn ship(order: u64, token: u64) {
     println!("order {order} is shipped with token {token}");
 }

@@ -129,7 +129,7 @@ test("a reply that came during a blocked event loop goes before the deadline", a
   assert.equal(await reply, "PONG");
 });
 
-test("a quiet time that turns tries away is logged once, and for each job", async (t) => {
+test("a quiet time that turns tries away is logged once", async (t) => {
   const quiet = await Server.start("--lock.max-ttl", "600000");
   const client = new Redis(quiet.port);
   t.after(() => {
@@ -142,8 +142,8 @@ test("a quiet time that turns tries away is logged once, and for each job", asyn
   );
   assert.equal(await tryAcquire(client, "first"), null);
   assert.equal(await tryAcquire(client, "second"), null);
-  assert.equal(await tryAcquire(client, "job", { holdAtLeast: 1000 }), null);
-  assert.deepEqual(logged, ["first", "job"]);
+  await assert.rejects(tryAcquire(client, "job", { holdAtLeast: 1000 }), /QUIET/);
+  assert.deepEqual(logged, ["first"]);
 });
 
 /** Hides one property of a client, to simulate a library version that has removed it. */

@@ -179,7 +179,10 @@ impl MultiLock {
         let overdue = Instant::now().saturating_duration_since(deadline);
         match error {
             Error::Busy => GRACE,
-            _ => GRACE.min(self.template.failover_timeout.saturating_sub(overdue)),
+            _ => {
+                let timeout = self.template.failover_timeout.unwrap_or(GRACE);
+                GRACE.min(timeout.saturating_sub(overdue))
+            }
         }
     }
 

@@ -66,14 +66,29 @@ class ShedLockProviderTest {
     }
 
     @Test
-    void eachJobThatAQuietTimeSkipsIsLogged() throws Exception {
+    void aJobFailsIfAQuietTimeOutlastsItsFailoverTimeout() throws Exception {
+        beginQuietTime();
+        ShedLockProvider impatient = provider.withFailoverTimeout(Duration.ofSeconds(1));
+        String message =
+                assertThrows(RuntimeException.class, () -> impatient.lock(job(60, 0))).getMessage();
+        assertTrue(message.startsWith("QUIET "), message);
+        warnings.await("its job is skipped: QUIET");
+    }
+
+    @Test
+    void aJobRunsIfAQuietTimeEndsWithinItsFailoverTimeout() throws Exception {
+        beginQuietTime();
+        Future<Boolean> runs = ServerProcess.inThread(() -> provider.lock(job(60, 0)).isPresent());
+        ServerProcess.waitUntil(
+                "it is refused", () -> server.call("INFO errorstats").contains("errorstat_QUIET"));
+        server.call("LOCK.QUIET END");
+        assertTrue(runs.get());
+    }
+
+    private void beginQuietTime() throws Exception {
         server.call("CONFIG SET lock.max-ttl 600000");
         server.call("REPLICAOF " + ServerProcess.HOST + " " + ServerProcess.freePort());
         server.call("REPLICAOF NO ONE");
-        assertTrue(provider.lock(job(60, 0)).isEmpty());
-        assertTrue(provider.lock(job(60, 0)).isEmpty());
-        ServerProcess.waitUntil(
-                "both are logged", () -> warnings.count("was not granted: QUIET") == 2);
     }
 
     @ParameterizedTest

@@ -39,7 +39,7 @@ public final class Errors {
     public static RuntimeException explain(Throwable failure) {
         if (isUnknownCommand(failure)) {
             String hint =
-                    failure.getMessage().contains("'LOCK.Q")
+                    failure.getMessage().startsWith("ERR unknown command 'LOCK.Q")
                             ? "a coordinator needs libredis_quorum.so: "
                             : "";
             return new LockException(
