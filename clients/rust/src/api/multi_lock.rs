@@ -177,12 +177,10 @@ impl MultiLock {
     /// timeout.
     fn time_to_release(&self, error: &Error, deadline: Instant) -> Duration {
         let overdue = Instant::now().saturating_duration_since(deadline);
+        let timeout = self.template.failover_timeout.unwrap_or(GRACE);
         match error {
             Error::Busy => GRACE,
-            _ => {
-                let timeout = self.template.failover_timeout.unwrap_or(GRACE);
-                GRACE.min(timeout.saturating_sub(overdue))
-            }
+            _ => GRACE.min(timeout.saturating_sub(overdue)),
         }
     }
 
