@@ -262,7 +262,7 @@ def load_with_replicas(everybody):
 
 
 def sentinel(options, has_tls):
-    """Without TLS, the hosts begin with the last release's module. With it, they get append-only files."""
+    """Without TLS, the hosts begin with the last release. With it, they get append-only files."""
     with readers(options, 3, has_tls) as everybody:
         start_under_sentinel(everybody)
         for reader in everybody:

@@ -13,7 +13,7 @@ test-runbooks: servers $(RELEASES)/$(LAST)/$(LIBRARY) $(TARGET)/runbooks/redis #
 	$(STOP_HOOK) --quick --on $(ON)
 
 build-last-release: $(RELEASES)/$(LAST)/$(LIBRARY) ## Build the modules of the last release
-test-runbooks-sample: sample-runbooks sample-stop-hook ## Follow the runbooks that guard data, one upgrade, and three stops with the hook
+test-runbooks-sample: sample-runbooks sample-stop-hook ## Follow the runbooks that guard data, one upgrade, and four stops with the hook
 sample-runbooks sample-stop-hook: export REDIS_LOCK_MODULE ?= $(DEBUG_MODULE)
 sample-runbooks: servers build-tests build-last-release $(TARGET)/runbooks/redis
 	$(RUNBOOKS) --sample --on $(ON)
