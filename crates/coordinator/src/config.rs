@@ -45,5 +45,5 @@ pub(crate) const SETTINGS: &[Setting<Clients>] = &[
     Setting::text(c"tls-ca-cert-file", |clients| &mut clients.settings.tls_ca),
     Setting::text(c"tls-cert-file", |clients| &mut clients.settings.tls_cert),
     Setting::text(c"tls-key-file", |clients| &mut clients.settings.tls_key),
-    Setting::switch(c"tls", |clients| &mut clients.settings.tls),
+    Setting::switch(c"tls", false, |clients| &mut clients.settings.tls),
 ];
