@@ -237,11 +237,12 @@ on_servers! {
 
     /// Checks that `run -n` runs the job if the lock turns out to be free just after a refusal.
     ///
-    /// The proxy routes the first request to a server that is not granting locks yet. `run` then sends a plain
+    /// The proxy routes the first request to a server on which the lock is held. `run` then sends a plain
     /// `LOCK.ACQUIRE` (the probe) to confirm that the lock is busy. The proxy routes the probe to a second server,
     /// which grants it, so `run` must acquire the lock again rather than skip the job.
     fn nonblocking_run_starts_the_job_if_the_lock_is_free_just_after_a_refusal(flavour) needs(own_config) {
-        let server = Server::build(flavour).without_follower().config("lock.max-ttl", "600000").start();
+        let server = Server::build(flavour).without_follower().start();
+        server.call("LOCK.ACQUIRE job other 600000");
         let free = Server::start(flavour);
         let address = Proxy::start();
         address.lead_to(server.port());
@@ -251,7 +252,7 @@ on_servers! {
         address.lead_to(free.port());
         server.call("CLIENT UNPAUSE");
         wait_until("the probe", || free.info_number("lock", "lock_grants") > 0);
-        server.call("LOCK.QUIET END");
+        server.call("DEL job");
         assert_eq!(job.status(), Some(3));
     }
 }
