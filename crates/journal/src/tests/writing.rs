@@ -1,0 +1,161 @@
+//! What reaches the file, and when.
+
+use super::{LONG, at, hold, keys, kill_and_start, list, new_store};
+use crate::image::PAGE;
+use crate::{Disk, Hold, Outlook, Sweep};
+use std::sync::atomic::Ordering::SeqCst;
+
+#[test]
+fn no_file_is_created_before_it_is_needed() {
+    let store = new_store();
+    store.take_turn(at(0), true);
+    assert_eq!(store.disk().size(), None);
+    assert!(!store.close(at(0)));
+}
+
+#[test]
+fn short_leases_write_only_a_header_that_they_make_untrue() {
+    let store = new_store();
+    for token in 1..100 {
+        store.record(&hold(b"a", token, 29_999), at(0));
+        store.release(hold(b"a", token, 0).lock, None);
+    }
+    assert_eq!(store.disk().writes.load(SeqCst), 1);
+    assert_eq!(kill_and_start(&store, at(1)).1.pause_ms, 30_000);
+    store.record(&hold(b"a", 100, 60_000), at(0));
+    assert_eq!(kill_and_start(&store, at(1)).1.pause_ms, 60_000);
+}
+
+#[test]
+fn the_pause_is_the_longest_short_lease_of_the_last_minute() {
+    let store = new_store();
+    store.record(&hold(b"a", 1, 30_000), at(0));
+    store.record(&hold(b"b", 2, 52_000), at(50_000));
+    store.record(&hold(b"c", 3, LONG), at(50_000));
+    for (now, pause_ms) in [(60_000, 30_000), (60_001, 2_000), (110_001, 0)] {
+        store.take_turn(at(now), false);
+        assert_eq!(kill_and_start(&store, at(now)).1.pause_ms, pause_ms);
+    }
+}
+
+#[test]
+fn a_running_pause_and_replicas_outlast_a_clean_stop() {
+    let store = new_store();
+    store.set_outlook(Outlook {
+        unknown_leases_ms: 4_200,
+        has_replicas: true,
+    });
+    assert!(store.close(at(0)));
+    let restart = kill_and_start(&store, at(0)).1;
+    assert_eq!((restart.pause_ms, restart.had_replicas), (5_000, true));
+}
+
+#[test]
+fn the_file_shrinks_when_its_leases_have_expired() {
+    let store = new_store();
+    for token in 1..5_000_u64 {
+        store.record(&hold(&token.to_le_bytes(), token, 1_000), at(0));
+    }
+    store.take_turn(at(0), true);
+    assert!(store.disk().size() > Some(50 * PAGE));
+    store.sweep(&mut Sweep::default(), usize::MAX, at(1_001), |_| {});
+    store.take_turn(at(1_001), true);
+    assert_eq!(store.disk().size(), Some(2 * PAGE));
+    assert!(!kill_and_start(&store, at(1_001)).1.is_damaged);
+}
+
+#[test]
+fn a_sweep_checks_each_long_lease_in_bounded_steps() {
+    let (store, mut sweep, mut checked) = (new_store(), Sweep::default(), 0);
+    for token in 1..=10_u64 {
+        store.record(
+            &hold(
+                &token.to_le_bytes(),
+                token,
+                if token > 4 { LONG } else { 1_000 },
+            ),
+            at(0),
+        );
+    }
+    for _ in 0..5 {
+        store.sweep(&mut sweep, 2, at(0), |hold| {
+            checked += 1;
+            store.correct(hold, None, at(0));
+        });
+    }
+    assert_eq!((checked, store.status().holds), (6, 4));
+}
+
+#[test]
+fn a_flush_forgets_only_its_database() {
+    let store = new_store();
+    for (db, key) in [(0, b"a"), (1, b"b"), (2, b"c")] {
+        let mut held = hold(key, 1, LONG);
+        held.lock.db = db;
+        store.record(&held, at(0));
+    }
+    for (db, left) in [
+        (1, &["a", "c"][..]),
+        (5, &["a", "c"]),
+        (0, &["c"]),
+        (1, &["c"]),
+        (2, &[]),
+    ] {
+        store.forget_database(Some(db));
+        store.take_turn(at(0), false);
+        assert_eq!(keys(&kill_and_start(&store, at(0)).0), left);
+    }
+}
+
+#[test]
+fn the_flag_stays_with_its_grant() {
+    let store = new_store();
+    let flags = || list(&kill_and_start(&store, at(0)).0, |hold| hold.lacks_data);
+    store.record(
+        &Hold {
+            lacks_data: true,
+            ..hold(b"a", 1, LONG)
+        },
+        at(0),
+    );
+    store.record(&hold(b"a", 1, LONG + 1), at(0));
+    assert_eq!((flags(), store.has_any_lacking_data()), (vec![true], true));
+    store.record(&hold(b"a", 2, LONG), at(0));
+    assert_eq!(
+        (flags(), store.has_any_lacking_data()),
+        (vec![false], false)
+    );
+}
+
+#[test]
+fn a_failure_is_reported_until_everything_is_written() {
+    for has_file in [false, true] {
+        let store = new_store();
+        if has_file {
+            store.record(&hold(b"a", 1, LONG), at(0));
+        }
+        store.disk().is_full.store(true, SeqCst);
+        store.record(&hold(b"a", 2, LONG), at(0));
+        store.take_turn(at(0), true);
+        assert!(store.status().error.is_some());
+        store.disk().is_full.store(false, SeqCst);
+        store.take_turn(at(0), true);
+        assert_eq!(store.status().error, None);
+        assert_eq!(
+            list(&kill_and_start(&store, at(0)).0, |it| it.record.token.get()),
+            [2]
+        );
+    }
+}
+
+#[test]
+fn a_deleted_or_emptied_file_is_written_again() {
+    for left in [None, Some(Vec::new())] {
+        let store = new_store();
+        store.record(&hold(b"a", 1, LONG), at(0));
+        *store.disk().cached() = left;
+        store.take_turn(at(0), true);
+        let (next, restart) = kill_and_start(&store, at(0));
+        assert_eq!((keys(&next), restart.pause_ms), (vec!["a".to_owned()], 0));
+    }
+}
