@@ -82,6 +82,14 @@ groups:
             it misses a replica, may have been replaced, and renews no leases either. If the Sentinels name another
             primary, move the clients there. Send LOCK.QUIET END only if no replica was promoted.
 
+      # The module retries by itself, so a brief failure needs nobody.
+      - alert: LockJournalFailing
+        expr: redis_script_values{key="lock_journal_state"} == 4
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its journal, so a restart can lose locks: see LOCK.DOCTOR"
+
       - alert: LockEvicted
         expr: increase(redis_script_values{key="lock_evicted_locks"}[10m]) > 0
         labels: {severity: critical}

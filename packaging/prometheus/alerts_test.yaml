@@ -13,6 +13,8 @@ tests:
       - {series: 'redis_script_values{instance="a", key="lock_expiries_with_waiters"}', values: "0+20x60"}
       - {series: 'redis_script_values{instance="a", key="lock_oldest_wait_ms"}', values: "900x60"}
       - {series: 'redis_script_values{instance="a", key="lock_lost_leases"}', values: "3x60"}
+      # A replica is promoted, and later its disk is full for a minute.
+      - {series: 'redis_script_values{instance="a", key="lock_journal_state"}', values: "3x30 1x27 4 4"}
       # A failover, shortly before the end.
       - {series: 'redis_script_values{instance="a", key="lock_quiet_ms"}', values: "0x57 60000 1000 0"}
       - {series: 'redis_script_values{instance="a", key="lock_slow_timeouts"}', values: "0x58 9 9"}
@@ -130,6 +132,7 @@ tests:
       - {series: 'redis_errors_total{instance="a", err="NOREPLICAS"}', values: "0+1x60"}
       - {series: 'redis_commands_rejected_calls_total{instance="a", cmd="LOCK.ACQUIRE"}', values: "0+1x60"}
       - {series: 'redis_commands_failed_calls_total{instance="a", cmd="LOCK.ACQUIRE"}', values: "0x60"}
+      - {series: 'redis_script_values{instance="a", key="lock_journal_state"}', values: "1x30 4x30"}
       - {series: 'redis_up{instance="d"}', values: "0x60"}
       - {series: 'redis_script_values{instance="d", key="quorum_unavailable"}', values: "0 stale"}
     promql_expr_test:
@@ -137,6 +140,7 @@ tests:
         eval_time: 1h
         exp_samples:
           - {labels: '{alertname="LockModuleMissing", instance="b"}', value: 1}
+          - {labels: '{alertname="LockJournalFailing", instance="a"}', value: 1}
           - {labels: '{alertname="LockEvicted", instance="a"}', value: 1}
           - {labels: '{alertname="LockLost", instance="a"}', value: 1}
           - {labels: '{alertname="LockQuorumUnavailable", instance="a"}', value: 1}
