@@ -171,6 +171,13 @@ impl Config {
         self.value_or(name, "").eq_ignore_ascii_case(value)
     }
 
+    /// The port that the module puts into the names of its files. `None` if the server has only a Unix socket.
+    pub(crate) fn port(&self) -> Option<String> {
+        let ports = [("port", "6379"), ("tls-port", "0")];
+        let ports = ports.map(|(name, default)| self.value_or(name, default));
+        ports.into_iter().find(|port| port != "0")
+    }
+
     /// The file that a setting names. `None` if the setting is absent or empty.
     pub(crate) fn path_of(&self, name: &str) -> Option<PathBuf> {
         let word = self.word(name).filter(|word| !word.bytes.is_empty())?;

@@ -15,8 +15,7 @@ pub(super) fn real_priority(config: &Config, line: &Directive) -> Option<u32> {
     if line.name != "replica-priority" || line.origin != Origin::MainFile || !is_zero {
         return None;
     }
-    let port = Some(config.value_or("port", "6379")).filter(|port| port != "0");
-    let port = port.unwrap_or_else(|| config.value_or("tls-port", "0"));
+    let port = config.port().unwrap_or_else(|| "0".to_owned());
     let note = fs::read_to_string(config.dir.join(format!("redis-lock-{port}.held-back"))).ok()?;
     let priority = note.lines().find_map(|one| one.strip_prefix("priority "))?;
     priority.parse().ok().filter(|priority| *priority > 0)

@@ -1,8 +1,9 @@
-//! Lists the settings that `remove` leaves in the configuration, and explains the effect that each still has.
+//! Lists what `remove` leaves: the journal, and settings with the effect that each still has.
 
 use super::additions::refusal_of_writes;
 use super::plan::Plan;
-use crate::config::Config;
+use crate::config::{Config, matching};
+use crate::text::shown;
 
 /// Describes the effect of a setting, given its value.
 type Effect = fn(&str) -> String;
@@ -34,6 +35,29 @@ const ADVISED: [(&str, &str, Effect); 6] = [
 ];
 
 pub(super) fn name(config: &Config, plan: &mut Plan) {
+    name_settings(config, plan);
+    name_journal(config, plan);
+}
+
+/// `remove` does not delete the journal, since the server needs it until it has started without the module.
+fn name_journal(config: &Config, plan: &mut Plan) {
+    let (id, whose) = match config.port() {
+        Some(port) => (port, ""),
+        None => (
+            "socket-*".to_owned(),
+            " If servers share this folder, each one's log names its own.",
+        ),
+    };
+    let files = matching(&config.dir, &format!("redis-lock-{id}.journal"));
+    if !files.is_empty() {
+        let heading = format!(
+            "The journal of held locks stays. Delete it once the server runs without the module.{whose}"
+        );
+        plan.section(heading, files.iter().map(|file| shown(file)));
+    }
+}
+
+fn name_settings(config: &Config, plan: &mut Plan) {
     let mut lines = Vec::new();
     for (name, default, effect) in ADVISED {
         let value = config.value_or(name, default).to_lowercase();

@@ -29,6 +29,7 @@ mod page;
 mod passwords;
 mod private_keys;
 mod protected_mode;
+mod remove;
 mod replica_cycles;
 mod replicas;
 mod resp3;
