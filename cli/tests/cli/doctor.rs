@@ -39,6 +39,14 @@ on_servers! {
         assert!(!text.contains("loadmodule"), "{text}");
     }
 
+    fn doctor_forecasts_the_pause_after_a_crash_only_with_a_journal(flavour) needs(own_config) {
+        for (journal, pause_ms) in [("yes", 30_302), ("no", 0)] {
+            let server = Server::build(flavour).without_follower().config("lock.journal", journal).start();
+            let report = redis_lock(&server, "doctor --best-effort --json").json(0);
+            assert_eq!(report["crash"]["no_grants_ms"], pause_ms, "{report}");
+        }
+    }
+
     fn doctor_best_effort_accepts_a_server_without_config(flavour) needs(own_config) {
         let server = Server::build(flavour).without_follower().config("rename-command CONFIG", "").start();
         redis_lock(&server, "doctor").exits(1);
