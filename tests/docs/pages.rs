@@ -35,7 +35,6 @@ pub(crate) fn pages() -> Vec<Page> {
         "docs",
         "docs/contributing",
         "docs/contributing/design",
-        "docs/design",
         "docs/operate",
         "docs/reference",
         "docs/zh-CN",
