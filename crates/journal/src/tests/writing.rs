@@ -108,6 +108,23 @@ fn a_flush_forgets_only_its_database() {
 }
 
 #[test]
+fn a_grant_after_a_flush_brings_no_flushed_hold_back() {
+    let store = new_store();
+    for token in 1..500_u64 {
+        store.record(&hold(&token.to_le_bytes(), token, LONG), at(0));
+    }
+    store.take_turn(at(0), true);
+    store.forget_database(None);
+    store.record(&hold(b"a", 500, LONG), at(0));
+    store.take_turn(at(0), false);
+    let (next, restart) = kill_and_start(&store, at(0));
+    assert_eq!(
+        (keys(&next), restart.is_damaged),
+        (vec!["a".to_owned()], false)
+    );
+}
+
+#[test]
 fn the_flag_stays_with_its_grant() {
     let store = new_store();
     let flags = || list(&kill_and_start(&store, at(0)).0, |hold| hold.lacks_data);
