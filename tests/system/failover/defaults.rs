@@ -138,7 +138,8 @@ on_every_server! {
         let id = field(&new, "master_replid");
         let offset = (new.info_number("replication", "master_repl_offset") + 1).to_string();
         let [mut operator, mut replica] = [new.raw(), new.raw()];
-        assert_eq!([operator.call("PING"), replica.call("PING")], ["PONG"; 2]);
+        // The operator pings last, because epoll may still list that connection, and then reports it first.
+        assert_eq!([replica.call("PING"), operator.call("PING")], ["PONG"; 2]);
         // Both requests arrive in one turn of the event loop.
         let frozen = new.pause();
         operator.send("REPLICAOF NO ONE");
