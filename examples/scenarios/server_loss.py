@@ -3,7 +3,7 @@
 usage: server_loss.py [--without-lock]
 
 It starts three servers of its own. Here `--without-lock` means a lock on only one of them, which
-has neither persistence nor `lock.max-ttl`.
+has no `lock.max-ttl` and comes back with an empty disk, like a recreated container.
 """
 
 import contextlib
@@ -35,6 +35,8 @@ with contextlib.ExitStack() as stack:
     holder.acquire()
     servers[0].crash()
     if not WITH_LOCK:
+        for journal in servers[0].home.glob("*.journal"):
+            journal.unlink()
         servers[0].start_again()
 
     rival = Lock(store, "payout:17", wait=PATIENCE_S)

@@ -107,6 +107,8 @@ def old_primary_is_back_while_sentinel_is_silent(trial):
     sentinel.freeze()
     assert driver.acquire("k", wait=0).error()
     old.start_again()
+    # Its own pause would hide a client that returns too early.
+    old.call("LOCK.QUIET", "END")
     assert "error" in driver.acquire("k", wait=2000).answer(), "the old primary granted the lock"
     sentinel.thaw()
     vacate(new, "k")

@@ -13,6 +13,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -24,7 +25,8 @@ import (
 // address is the address of the Redis server, with the module loaded, that the tests share.
 var address string
 
-var module = cmp.Or(os.Getenv("REDIS_LOCK_MODULE"), "../../../target/release/libredis_lock.so")
+// The path is absolute, because the server changes into its own folder before it loads the module.
+var module, _ = filepath.Abs(cmp.Or(os.Getenv("REDIS_LOCK_MODULE"), "../../../target/release/libredis_lock.so"))
 
 func TestMain(m *testing.M) {
 	address = freeAddress()
@@ -37,8 +39,13 @@ func TestMain(m *testing.M) {
 func startServer(address string, settings ...string) (stop func()) {
 	_, port, _ := net.SplitHostPort(address)
 	servers := cmp.Or(os.Getenv("REDIS_LOCK_SERVERS"), "../../../.servers")
+	// A later server on the same port must not find this one's journal.
+	folder, err := os.MkdirTemp("", "redis-lock-")
+	if err != nil {
+		log.Fatal(err)
+	}
 	server := exec.Command(servers+"/default/server",
-		"--port", port, "--bind", "127.0.0.1", "--save", "", "--loadmodule", module)
+		"--port", port, "--bind", "127.0.0.1", "--dir", folder, "--save", "", "--loadmodule", module)
 	server.Args = append(server.Args, settings...)
 	output, err := server.StdoutPipe()
 	if err == nil {
@@ -60,6 +67,7 @@ func startServer(address string, settings ...string) (stop func()) {
 				server.Process.Kill()
 				<-ended
 				server.Wait()
+				os.RemoveAll(folder)
 			}
 		}
 	}

@@ -74,10 +74,13 @@ on_every_server! {
 
     fn strict_advice_on_a_crash_keeps_its_words(flavour) needs(own_config) {
         let (setting, remedy) = ("lock.max-ttl", "CONFIG SET lock.max-ttl ");
-        assert_strict_advice(&build(flavour).start(), "A crash loses recent locks", setting, remedy);
+        for (journal, start) in [("yes", "A crash may lose recent locks"), ("no", "A crash loses recent locks")] {
+            let build = || build(flavour).config("lock.journal", journal);
+            assert_strict_advice(&build().start(), start, setting, remedy);
 
-        let server = build(flavour).aof().config("appendfsync", "everysec").start();
-        assert_strict_advice(&server, "A crash loses recent locks", setting, "CONFIG SET appendfsync ");
+            let server = build().aof().config("appendfsync", "everysec").start();
+            assert_strict_advice(&server, start, setting, "CONFIG SET appendfsync ");
+        }
 
         let server = without_config(build(flavour)).start();
         assert_strict_advice(&server, "A crash may lose recent locks", setting, "Put lock.max-ttl ");
@@ -86,7 +89,7 @@ on_every_server! {
     fn strict_advice_on_io_threads_has_the_words_that_released_clis_know(flavour) needs(own_config) {
         let server = build(flavour).aof().config("io-threads", "2").start();
         if flavour.io_threads_reply_before_sync() {
-            assert_strict_advice(&server, "A crash loses recent locks", "lock.max-ttl", "Set io-threads 1 ");
+            assert_strict_advice(&server, "A crash may lose recent locks", "lock.max-ttl", "Set io-threads 1 ");
             assert_eq!(*server.call("LOCK.DOCTOR SETTINGS").field("replies-before-sync"), "yes");
             server.call("LOCK.NODE VOTE v o 1000 5 7");
             assert_line(&server, "A crash loses recent locks", "this node pauses its voting");

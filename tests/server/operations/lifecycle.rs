@@ -80,10 +80,11 @@ fn use_up(server: &Server, token: i64) {
     server.call("FLUSHALL");
 }
 
-/// The lines of the log that this module wrote.
+/// The lines of the log that this module wrote, apart from the one that names the journal.
 fn own_lines(log: &str) -> Vec<&str> {
     log.lines()
         .filter(|line| line.contains("redis-lock:") || line.contains("redis-lock "))
+        .filter(|line| !line.contains("held locks go into the journal"))
         .collect()
 }
 

@@ -10,7 +10,7 @@ use testkit::{
 };
 
 /// The fields of `INFO lock`, without `version` and the buckets of histograms.
-const FIELDS: [&str; 43] = [
+const FIELDS: [&str; 48] = [
     "contended_keys",
     "deadlocks",
     "evicted_locks",
@@ -20,6 +20,11 @@ const FIELDS: [&str; 43] = [
     "handovers",
     "held_back_ms",
     "hold_ms_sum",
+    "journal_bytes",
+    "journal_holds",
+    "journal_pause_ms",
+    "journal_restored",
+    "journal_state",
     "kept_places",
     "lost",
     "lost_leases",
@@ -181,7 +186,7 @@ const SETTINGS: [(&str, i64, i64, i64); 23] = [
 
 /// The number of non-numeric settings. `quorum.password` is not counted, since
 /// `CONFIG GET` patterns do not match it.
-const OTHER_SETTINGS: usize = 7;
+const OTHER_SETTINGS: usize = 8;
 
 /// A sequence of setting changes, and whether each triggers the eviction warning.
 const EVICTION: [(&str, &str, bool); 10] = [
@@ -755,7 +760,7 @@ on_every_server! {
     fn each_operation_changes_exactly_the_expected_info_counters(flavour) needs(cross_slot) {
         // `into_new_node` ends the pause in voting after the start, so the server accepts the `LOCK.NODE` votes in
         // `COUNTED`.
-        let server = Server::build(flavour).aof().start().into_new_node();
+        let server = Server::build(flavour).aof().config("lock.journal", "no").start().into_new_node();
         let mut ledger = Ledger::of(&server);
         let mut client = server.raw();
         for (command, expected) in COUNTED {
@@ -778,7 +783,8 @@ on_every_server! {
             client.call(command);
             ledger.counts(command, expected);
         }
-        let is_seen = |field: &str| ledger.changed.contains(field) || is_timed(field);
+        // `tests/server/journal` checks the journal's fields.
+        let is_seen = |field: &str| ledger.changed.contains(field) || is_timed(field) || field.starts_with("journal_");
         let unseen: Vec<&str> = FIELDS.into_iter().filter(|field| !is_seen(field)).collect();
         // No step above changes these fields. They need conditions such as an eviction or a failover, which other tests
         // set up.
@@ -786,7 +792,8 @@ on_every_server! {
     }
 
     fn lock_section_appears_in_info_modules_and_everything_but_not_default(flavour) {
-        let server = Server::start(flavour).into_new_node();
+        // A journal's size could change between two replies.
+        let server = Server::build(flavour).config("lock.journal", "no").start().into_new_node();
         server.call("LOCK.ACQUIRE k o 100000");
         server.call("LOCK.RELEASE k o");
         let own = fields(&server, "lock");
@@ -865,7 +872,11 @@ on_every_server! {
         assert_eq!(server.call(("MODULE", "LOAD", module_path().to_str().unwrap())), "OK");
         assert_eq!(server.call("LOCK.QUIET END"), "OK");
         let after = fields(&server, "lock");
-        let initial = |name: &str| if name == "request_window_ms" { 30_000 } else { 0 };
+        let initial = |name: &str| match name {
+            "request_window_ms" => 30_000,
+            "journal_state" => 1,
+            _ => 0,
+        };
         assert!(after.iter().all(|(name, value)| *value == initial(name)), "{after:?}");
         assert_eq!(after.len(), before.len());
     }

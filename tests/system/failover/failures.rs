@@ -8,7 +8,7 @@ use std::env;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::site::{Member, Site, ask, eventually};
+use super::site::{Member, Site, ask, eventually, kill_and_lose_journal};
 use testkit::waiters::LONG;
 use testkit::{
     Flavour, Reply, Server, ToWords, on_every_server, on_servers, wait_at_most, wait_for,
@@ -127,12 +127,12 @@ fn promote_the_wrong_replica(scene: Scene) -> Aftermath {
     scene.crash(held_until)
 }
 
-/// Restarts a primary that has no persistence before the Sentinels notice, so that its replicas copy the empty dataset.
+/// Restarts a primary that has lost its disk before the Sentinels notice, so that its replicas copy the empty dataset.
 fn restart_empty(mut scene: Scene) -> Aftermath {
     let held_until = scene.take();
     scene.all_replicas_have(1);
     let Member { network, server } = scene.site.primary;
-    let server = server.kill().start();
+    let server = kill_and_lose_journal(server).start();
     scene.site.primary = Member { network, server };
     scene.all_replicas_have(0);
     Aftermath {

@@ -200,7 +200,7 @@ on_every_server! {
             fail_over(&old, &new, "");
             assert_eq!(carry(&old, &new), "OK");
             acquire(&new, "lost");
-            let stopped = new.kill();
+            let stopped = super::site::kill_and_lose_journal(new);
             fs::write(stopped.dir().join("dump.rdb"), backup).unwrap();
             let new = stopped.start();
             follow(&third, &new);

@@ -2,14 +2,23 @@
 //! clients connect directly, so partitions do not affect them.
 
 use std::array;
+use std::fs;
 use std::thread;
 use std::time::Duration;
 
-use testkit::{Flavour, Proxy, Reply, Sentinels, Server, ToWords, wait_at_most, wait_for};
+use testkit::{Flavour, Proxy, Reply, Sentinels, Server, Stopped, ToWords, wait_at_most, wait_for};
 
 /// The timeout of [`eventually`]. It allows for an election, a full resync or a lease expiry with default server
 /// timing.
 const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Kills a server and deletes its journal, as the loss of its disk would.
+pub(super) fn kill_and_lose_journal(server: Server) -> Stopped {
+    let name = format!("redis-lock-{}.journal", server.port());
+    let stopped = server.kill();
+    fs::remove_file(stopped.dir().join(name)).unwrap();
+    stopped
+}
 
 /// A server and the proxy in front of it.
 pub(super) struct Member {
