@@ -10,6 +10,7 @@
 
 mod commands;
 mod compatibility;
+mod journal;
 mod kit;
 mod leases;
 mod operations;

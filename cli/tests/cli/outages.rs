@@ -9,6 +9,7 @@ use crate::support::{
     urls, wait_for_waiters,
 };
 use nix::sys::signal::Signal;
+use std::fs;
 use std::net::TcpListener;
 use std::thread;
 use std::time::Duration;
@@ -25,6 +26,22 @@ fn waiting_on_quorum(node: &Server, options: &str) -> Wrapper {
 
 on_servers! {
     [redis_8_8]
+
+    fn run_keeps_its_lock_through_a_crash_of_a_server_without_persistence(flavour) needs(own_config) {
+        let server = Server::build(flavour).without_follower().start();
+        let mut wrapper = Wrapper::holding(&mut redis_lock(&server, "run --ttl 6s job --"));
+        let journal = server.dir().join(format!("redis-lock-{}.journal", server.port()));
+        wait_until("the lock in the journal", || {
+            fs::read(&journal).unwrap().windows(3).any(|bytes| bytes == b"job")
+        });
+        let server = server.kill().start();
+        assert_eq!(server.call("LOCK.QUIET END"), "OK");
+        assert!(server.call("LOCK.ACQUIRE job rival 1000").is_nil());
+        let restored = server.deadline("job");
+        wait_until("a renewal", || server.deadline("job") > restored);
+        assert_eq!(wrapper.finish(), Some(0));
+        assert_eq!(server.dbsize(), 0);
+    }
 
     /// A frozen `run` stands for one that has exited behind a network cut: its coordinator still sees the connection.
     fn waiting_quorum_run_gets_its_full_ttl_only_after_confirming_the_grant(flavour) needs(own_config) {

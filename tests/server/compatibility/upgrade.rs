@@ -6,6 +6,7 @@ use std::thread;
 
 use testkit::access::documented_rules;
 use testkit::quorum_locking::{ask, held, take, token, wait_free, wait_held};
+use testkit::waiters::LONG;
 use testkit::{Server, address, on_every_server, wait_until};
 
 use super::{current_modules, last_modules, replace_modules, with_last_release};
@@ -73,6 +74,24 @@ fn wait_connected(nodes: &[Server]) {
 }
 
 on_every_server! {
+    fn last_release_starts_beside_a_journal_which_then_replaces_none_of_its_grants(flavour) needs(last_release, own_config) {
+        let server = Server::build(flavour).without_follower().start();
+        let first = server.call(("LOCK.ACQUIRE", "k", "alice", LONG)).as_int();
+        let journal = server.dir().join(format!("redis-lock-{}.journal", server.port()));
+        let (old, new) = (last_modules(), current_modules());
+        let stopped = server.kill();
+        assert!(journal.exists());
+
+        replace_modules(&stopped, &new, &old);
+        let server = stopped.start();
+        let second = server.call(("LOCK.ACQUIRE", "k", "bob", LONG)).as_int();
+        assert!(second > first);
+
+        let stopped = server.shutdown();
+        replace_modules(&stopped, &old, &new);
+        assert_eq!(stopped.start().call(("LOCK.RENEW", "k", "bob", LONG, "TOKEN", second)), 1);
+    }
+
     fn a_quorum_is_upgraded_and_rolled_back_node_by_node(flavour) needs(last_release, plaintext) {
         let user = format!("coordinator on >secret {}", documented_rules("coordinator", "server"));
         let mut nodes = Vec::from([(); 3].map(|()| {

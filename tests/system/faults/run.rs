@@ -85,7 +85,7 @@ pub(super) fn run(
         let (breaks, leaps) = stage.take_faults();
         history.breaks.extend(breaks);
         history.leaps = leaps;
-        findings.add(history, odd);
+        findings.add(history, odd, stage.waived);
         if !findings.violations.is_empty() || !findings.odd.is_empty() {
             break;
         }
@@ -123,11 +123,13 @@ fn drive(
 }
 
 impl Findings {
-    fn add(&mut self, mut history: History, odd: Vec<String>) {
+    fn add(&mut self, mut history: History, odd: Vec<String>, waived: &[Rule]) {
         self.operations += history.ops.len();
         let granted = |outcome| matches!(outcome, Outcome::Granted(_));
         self.grants += history.ops.iter().filter(|op| granted(op.outcome)).count();
-        self.violations.extend(check(&history));
+        let violations = check(&history).into_iter();
+        self.violations
+            .extend(violations.filter(|it| !waived.contains(&it.rule)));
         self.odd.extend(odd);
         if self.violations.is_empty() {
             // For the statistics, estimate how many holds the faults cut short. Check the history again without its

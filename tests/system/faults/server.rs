@@ -1,5 +1,6 @@
 //! Faults on a single server: crashes, reloads, pauses, memory shortage and configuration changes.
 
+use super::check::Rule;
 use super::driver::Manners;
 use super::run::{on_one, run};
 use super::stage::Stage;
@@ -36,6 +37,36 @@ fn kill(class: &str, builder: ServerBuilder, flavour: Flavour, is_safe: bool) {
     nobody_waits(server.as_ref().expect("a server"));
 }
 
+/// Repeatedly kills a server that has a journal. Unlike in [`kill`], a crash excuses no second holder: each hold counts
+/// until its client releases it or its lease ends. With `short_ttl`, most leases are ones that the journal may miss.
+fn kill_with_journal(
+    class: &str,
+    builder: ServerBuilder,
+    flavour: Flavour,
+    short_ttl: Option<u64>,
+) {
+    let server = builder.without_follower().start();
+    let mut stage = Stage::new(&server);
+    if let Some(ttl) = short_ttl {
+        stage = stage.with_ttl(ttl);
+    }
+    // The journal may lack the last grants and releases of short leases. A few requests have one in any case.
+    stage.waived = &[Rule::Lost, Rule::Balance];
+    let manners = Manners {
+        errors: &["LOADING", "QUIET"],
+        is_cluster: false,
+    };
+    let mut server = Some(server);
+    run(class, flavour, &stage, manners, |_| {
+        server = server.take().map(|server| server.kill().start());
+    });
+    nobody_waits(server.as_ref().expect("a server"));
+}
+
+fn without_journal(flavour: Flavour) -> ServerBuilder {
+    Server::build(flavour).config("lock.journal", "no")
+}
+
 fn set(server: &Server, name: &str, value: &str) {
     assert_eq!(server.call(("CONFIG", "SET", name, value)), "OK", "{name}");
 }
@@ -55,19 +86,33 @@ on_every_server! {
     }
 
     fn lock_invariants_hold_except_lost_grants_after_crash_with_appendfsync_everysec(flavour) {
-        let builder = Server::build(flavour)
+        let builder = without_journal(flavour)
             .config("appendonly", "yes")
             .config("appendfsync", "everysec");
         kill("kill -9, AOF everysec", builder, flavour, false);
     }
 
     fn lock_invariants_hold_except_lost_grants_after_crash_with_rdb(flavour) {
-        let builder = Server::build(flavour).config("save", "1 1");
+        let builder = without_journal(flavour).config("save", "1 1");
         kill("kill -9, RDB", builder, flavour, false);
     }
 
     fn lock_invariants_hold_except_lost_grants_after_crash_without_persistence(flavour) {
-        kill("kill -9, nothing stored", Server::build(flavour), flavour, false);
+        kill("kill -9, nothing stored", without_journal(flavour), flavour, false);
+    }
+
+    fn journal_keeps_long_leases_exclusive_through_crashes(flavour) {
+        kill_with_journal("kill -9, journal", Server::build(flavour), flavour, None);
+    }
+
+    fn journal_keeps_long_leases_exclusive_through_crashes_with_io_threads_and_rdb(flavour) {
+        let builder = Server::build(flavour).config("io-threads", "2").config("save", "1 1");
+        kill_with_journal("kill -9, journal, RDB, I/O threads", builder, flavour, None);
+    }
+
+    fn journal_keeps_short_leases_exclusive_through_crashes_with_io_threads(flavour) {
+        let builder = Server::build(flavour).config("io-threads", "2");
+        kill_with_journal("kill -9, journal, short leases, I/O threads", builder, flavour, Some(1_000));
     }
 
     fn lock_invariants_hold_across_debug_reload(flavour) {

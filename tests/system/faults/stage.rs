@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
+use super::check::Rule;
 use super::history::{Break, Clock, Leap};
 use super::run::pace;
 use testkit::waiters::LONG;
@@ -26,6 +27,8 @@ pub(super) struct Stage {
     pace: usize,
     /// The ttl in milliseconds that most requests use.
     ttl: u64,
+    /// The rules that the faults may break at any time.
+    pub(super) waived: &'static [Rule],
 }
 
 impl Stage {
@@ -41,7 +44,14 @@ impl Stage {
             is_over: AtomicBool::new(false),
             pace: pace(server.flavour()),
             ttl: longest_ttl(server),
+            waived: &[],
         }
+    }
+
+    /// Makes most requests use this ttl.
+    pub(super) fn with_ttl(mut self, ms: u64) -> Self {
+        self.ttl = ms;
+        self
     }
 
     pub(super) fn port(&self, key: usize) -> u16 {

@@ -1,0 +1,171 @@
+//! Who keeps a journal, and what becomes of its file.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use testkit::quorum_locking::take;
+use testkit::waiters::{LONG, unload};
+use testkit::{Quorum, Server, on_every_server, wait_until};
+
+use super::{
+    SHORT, assert_grants_at_once, assert_pauses_for, build, crash, doctor_line, hold, is_in_file,
+    journal_field, journal_of, renews, wait_in_file,
+};
+
+/// The values of `lock_journal_state`.
+const OFF: u64 = 0;
+const ON: u64 = 1;
+const TRUSTED_AOF: u64 = 2;
+const REPLICA: u64 = 3;
+const FAILING: u64 = 4;
+
+#[track_caller]
+fn assert_keeps_none(server: &Server, state: u64, log_line: &str) {
+    wait_until(log_line, || server.log().contains(log_line));
+    assert_eq!(journal_field(server, "state"), state);
+    assert!(!journal_of(server).exists());
+}
+
+/// Checks that a server which cannot write its journal grants a lock and says what is wrong. After `remedy`, that lock
+/// must survive a crash.
+fn reports_failure_and_heals(server: Server, advice: &str, remedy: impl FnOnce()) {
+    let token = hold(&server, "k");
+    wait_until("a warning", || server.log().contains("cannot be written"));
+    assert_eq!(journal_field(&server, "state"), FAILING);
+    let line = doctor_line(&server, "cannot be written").unwrap();
+    assert!(
+        line.starts_with("The journal /") && line.contains(advice),
+        "{line}"
+    );
+
+    remedy();
+    wait_until("the journal to work", || {
+        journal_field(&server, "state") == ON
+    });
+    assert_eq!(doctor_line(&server, "cannot be written"), None);
+    assert!(renews(&crash(server), "k", "alice", token));
+}
+
+on_every_server! {
+    fn first_grant_creates_a_file_that_only_the_servers_user_can_read(flavour) needs(own_config) {
+        let server = build(flavour).start();
+        wait_until("a line in the log", || server.log().contains("held locks go into the journal"));
+        assert_eq!(journal_field(&server, "state"), ON);
+        assert!(!journal_of(&server).exists());
+        hold(&server, "k");
+        assert_eq!(fs::metadata(journal_of(&server)).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(journal_field(&server, "holds"), 1);
+    }
+
+    fn file_shrinks_when_the_locks_are_released(flavour) needs(own_config) {
+        let server = build(flavour).start();
+        let size = || fs::metadata(journal_of(&server)).unwrap().len();
+        server.raw().pipeline((0..2_000).map(|number| format!("LOCK.ACQUIRE k{number} alice {SHORT}")));
+        wait_until("the file to grow", || size() > 100_000);
+        server.raw().pipeline((0..2_000).map(|number| format!("LOCK.RELEASE k{number} alice")));
+        wait_until("the file to shrink", || size() <= 8_192 && journal_field(&server, "bytes") == size());
+        assert_eq!(journal_field(&server, "holds"), 0);
+    }
+
+    fn deleted_file_is_written_again(flavour) needs(own_config) {
+        let server = build(flavour).start();
+        let token = hold(&server, "precious");
+        fs::remove_file(journal_of(&server)).unwrap();
+        wait_in_file(&server, "precious");
+        assert!(renews(&crash(server), "precious", "alice", token));
+    }
+
+    fn switching_it_off_deletes_the_file_and_the_doctors_advice_switches_it_on(flavour) needs(own_config) {
+        let server = build(flavour).start();
+        hold(&server, "before");
+        assert_eq!(server.call("CONFIG SET lock.journal no"), "OK");
+        hold(&server, "meanwhile");
+        assert_keeps_none(&server, OFF, "lock.journal is no");
+
+        let remedy = "CONFIG SET lock.journal yes";
+        assert!(doctor_line(&server, "The journal is switched off").unwrap().contains(remedy));
+        assert_eq!(server.call(remedy), "OK");
+        assert_eq!(doctor_line(&server, "The journal is switched off"), None);
+        let token = hold(&server, "after");
+        assert!(renews(&crash(server), "after", "alice", token));
+    }
+
+    fn start_with_the_journal_off_deletes_the_file_and_restores_nothing(flavour) needs(own_config) {
+        let server = build(flavour).start();
+        hold(&server, "long");
+        server.call(("LOCK.ACQUIRE", "short", "alice", SHORT));
+        let port = server.port();
+        let server = build(flavour).config("lock.journal", "no").dir_of(server.kill()).start_on([port]);
+        assert_grants_at_once(&server);
+        assert_eq!(server.dbsize(), 0);
+        assert_keeps_none(&server, OFF, "lock.journal is no");
+    }
+
+    fn unloading_the_module_deletes_the_file(flavour) needs(own_config) {
+        let server = build(flavour).without_coordinator().start();
+        hold(&server, "k");
+        assert!(journal_of(&server).exists());
+        unload(&server);
+        assert!(!journal_of(&server).exists());
+    }
+
+    fn demotion_deletes_the_file_and_promotion_starts_a_new_one(flavour) needs(own_config, replicaof) {
+        let [server, successor] = [(); 2].map(|()| build(flavour).start());
+        hold(&server, "stale");
+        assert!(journal_of(&server).exists());
+        assert_eq!(server.call(("REPLICAOF", "127.0.0.1", successor.port())), "OK");
+        hold(&successor, "replicated");
+        wait_until("the link", || server.is_linked());
+        server.wait_in_sync_with(&successor);
+        assert_keeps_none(&server, REPLICA, "a replica keeps no journal");
+
+        assert_eq!(server.call("REPLICAOF NO ONE"), "OK");
+        wait_until("a journal", || journal_field(&server, "bytes") > 0);
+        let server = crash(server);
+        assert_pauses_for(&server, 60_000);
+        assert_eq!(server.call("EXISTS stale"), 0);
+    }
+
+    fn server_with_a_trusted_aof_keeps_no_journal_and_does_not_pause(flavour) needs(own_config) {
+        let server = build(flavour).trusted_aof().start();
+        let token = server.call(("LOCK.ACQUIRE", "k", "alice", SHORT)).as_int();
+        assert_keeps_none(&server, TRUSTED_AOF, "the append-only file has every lock");
+        let server = crash(server);
+        assert_grants_at_once(&server);
+        assert_eq!(server.call(("LOCK.GUARD", "k", token, "INCR", "counter")), 1);
+
+        assert_eq!(server.call("CONFIG SET appendfsync everysec"), "OK");
+        hold(&server, "unsynced");
+        assert!(is_in_file(&server, "unsynced"));
+    }
+
+    fn votes_of_a_quorum_are_not_in_the_journal(flavour) needs(own_config) {
+        let quorum = Quorum::start_all([build(flavour)]);
+        let node = &quorum[0];
+        let token = take(node, "voter");
+        assert!(node.call(("LOCK.QRENEW", "k", "voter", LONG, "TOKEN", token)).as_int() > 0);
+        assert!(node.call(("LOCK.QACQUIRE", "shared", "voter", LONG, "SHARED")).error_code().is_none());
+        assert_eq!(node.dbsize(), 2);
+        hold(node, "plain");
+        assert_eq!(journal_field(node, "holds"), 1);
+        assert!(is_in_file(node, "plain") && !is_in_file(node, "voter"));
+    }
+
+    /// The folder is taken away, since root could write to one without permissions.
+    fn folder_that_cannot_be_written_is_reported_until_it_is_back(flavour) needs(own_config) {
+        let stopped = build(flavour).start().kill();
+        let [folder, away] = ["data", "away"].map(|name| stopped.dir().join(name));
+        fs::create_dir(&folder).unwrap();
+        let server = build(flavour).config("dir", "data").dir_of(stopped).start();
+        fs::rename(&folder, &away).unwrap();
+        reports_failure_and_heals(server, "Give the server a writable folder", || fs::rename(away, folder).unwrap());
+    }
+
+    fn other_file_with_the_journals_name_is_reported_until_it_is_removed(flavour) needs(own_config) {
+        let server = build(flavour).start();
+        let path = journal_of(&server);
+        let stopped = server.kill();
+        fs::create_dir(&path).unwrap();
+        reports_failure_and_heals(stopped.start(), "remove any other file of that name", || fs::remove_dir(path).unwrap());
+    }
+}
