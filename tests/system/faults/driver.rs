@@ -172,7 +172,8 @@ impl<'a> Driver<'a> {
         let now = self.stage.clock.now();
         for index in 0..self.clients.len() {
             let client = &self.clients[index];
-            if client.pending.is_none() && client.rests_until <= now {
+            let rests = client.rests_until > now || self.stage.are_clients_resting();
+            if client.pending.is_none() && !rests {
                 self.act(index);
             }
         }

@@ -23,6 +23,7 @@ pub(super) struct Stage {
     /// A counter that grows as the clients' requests complete. It paces the faults.
     done: AtomicUsize,
     is_over: AtomicBool,
+    are_clients_resting: AtomicBool,
     /// The usual number of requests to let through between two faults.
     pace: usize,
     /// The ttl in milliseconds that most requests use.
@@ -42,6 +43,7 @@ impl Stage {
             moves_to: AtomicU16::new(0),
             done: AtomicUsize::new(0),
             is_over: AtomicBool::new(false),
+            are_clients_resting: AtomicBool::new(false),
             pace: pace(server.flavour()),
             ttl: longest_ttl(server),
             waived: &[],
@@ -76,6 +78,18 @@ impl Stage {
         let key = None;
         lock(&self.breaks).push(Break { key, from, to });
         result
+    }
+
+    /// Runs `work` while the clients send no new requests.
+    pub(super) fn with_clients_resting<R>(&self, work: impl FnOnce() -> R) -> R {
+        self.are_clients_resting.store(true, Ordering::Relaxed);
+        let result = work();
+        self.are_clients_resting.store(false, Ordering::Relaxed);
+        result
+    }
+
+    pub(super) fn are_clients_resting(&self) -> bool {
+        self.are_clients_resting.load(Ordering::Relaxed)
     }
 
     /// Makes all clients disconnect and switch to `port`, and waits until they have. The clients continue as new
