@@ -59,6 +59,8 @@ on_servers! {
         for key in [format!("migrate:{url}"), format!("redis-import:{url}"), "https://a:b@example.invalid".to_owned()] {
             redis_lock(&server, &format!("run {key} true")).succeeds();
         }
+        redis_lock(&server, &format!("run redis-sync-{url} true")).succeeds();
+        redis_lock(&server, "run job -c").arg(format!("redis-missing -u {url} || true")).succeeds();
     }
 
     fn urls_may_have_user_names(flavour) needs(own_config) {
