@@ -21,6 +21,7 @@ import org.springframework.beans.factory.support.RootBeanDefinition;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Lazy;
+import org.springframework.context.event.EventListener;
 import org.springframework.core.NestedExceptionUtils;
 import org.springframework.scheduling.annotation.Scheduled;
 
@@ -237,6 +238,32 @@ class WithLockSelfCallTest {
         }
 
         private void ring() {
+            till.ring();
+        }
+    }
+
+    @Correct
+    static class CallsAGenericListener implements Runnable {
+        @Autowired Consumer<String> listener;
+
+        @Bean
+        static GenericListener listener() {
+            return new GenericListener();
+        }
+
+        @Override
+        public void run() {
+            listener.accept("a");
+        }
+    }
+
+    static class GenericListener implements Consumer<String> {
+        @Autowired Till till;
+
+        @Override
+        @EventListener
+        @WithLock("#{#id}")
+        public void accept(String id) {
             till.ring();
         }
     }
