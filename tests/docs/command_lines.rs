@@ -93,11 +93,11 @@ fn check_shell(line: &str, flavour: Flavour) -> Result<(), String> {
         ["redis-lock-top", arguments @ ..] => runs_once(&Server::start(flavour), arguments),
         ["pip", "install", folder] => exists(root().join(folder).is_dir(), folder),
         [".ci/run"] => exists(root().join(".ci/run").is_file(), line),
-        // The upgrade tests of `tests/server/compatibility` run the changelog's search.
-        ["grep", "-RiE", ..] => Ok(()),
         // Nothing to check, since Cargo has already built the project for this test, and
-        // `tests/newcomer/trial.py` runs the lines for Python.
+        // `tests/newcomer/trial.py` runs the lines for Python. The upgrade tests of
+        // `tests/server/compatibility` run the changelog's search.
         ["cargo", "build", "--locked", ..]
+        | ["grep", "-RiE", ..]
         | ["python3", "-m", "venv", _]
         | [".", "target/venv/bin/activate"] => Ok(()),
         ["scripts/test", suite, "-k", filter, ..] => {
