@@ -166,6 +166,10 @@ on_every_server! {
         let path = journal_of(&server);
         let stopped = server.kill();
         fs::create_dir(&path).unwrap();
-        reports_failure_and_heals(stopped.start(), "remove any other file of that name", || fs::remove_dir(path).unwrap());
+        let server = stopped.start();
+        assert_eq!(journal_field(&server, "state"), FAILING);
+        assert_pauses_for(&server, 60_000);
+        assert_eq!(server.call("LOCK.QUIET END"), "OK");
+        reports_failure_and_heals(server, "remove any other file of that name", || fs::remove_dir(path).unwrap());
     }
 }
