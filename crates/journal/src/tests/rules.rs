@@ -16,7 +16,7 @@ fn a_hold_replaces_only_an_earlier_one_and_is_flagged_unless_an_aof_has_it() {
         (InKey::Data, false, true),
         (held(4, 9_000), true, true),
         (held(5, 999), true, true),
-        (held(5, 1_000), true, false),
+        (held(5, 1_000), false, false),
         (held(5, 1_001), false, false),
         (held(6, 1), false, false),
     ] {

@@ -43,11 +43,11 @@ fn a_running_pause_and_replicas_outlast_a_clean_stop() {
     let store = new_store();
     store.set_outlook(Outlook {
         unknown_leases_ms: 4_200,
-        has_replicas: true,
+        replicas: 2,
     });
     assert!(store.close(at(0)));
     let restart = kill_and_start(&store, at(0)).1;
-    assert_eq!((restart.pause_ms, restart.had_replicas), (5_000, true));
+    assert_eq!((restart.pause_ms, restart.replicas), (5_000, 2));
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn the_file_shrinks_when_its_leases_have_expired() {
 }
 
 #[test]
-fn a_sweep_checks_each_long_lease_in_bounded_steps() {
+fn a_sweep_checks_each_lease_in_bounded_steps() {
     let (store, mut sweep, mut checked) = (new_store(), Sweep::default(), 0);
     for token in 1..=10_u64 {
         store.record(
@@ -83,7 +83,7 @@ fn a_sweep_checks_each_long_lease_in_bounded_steps() {
             store.correct(hold, None, at(0));
         });
     }
-    assert_eq!((checked, store.status().holds), (6, 4));
+    assert_eq!((checked, store.status().holds), (10, 0));
 }
 
 #[test]
