@@ -909,7 +909,7 @@ on_every_server! {
     fn shared_locks_survive_module_reload_and_restart(flavour) {
         for way in ["module", "snapshot", "append only file"] {
             let server = Server::build(flavour);
-            let server = if way == "snapshot" { server } else { server.aof() }.start();
+            let server = if way == "snapshot" { server } else { server.trusted_aof() }.start();
             let tokens = [share(&server, "a"), share(&server, "b")];
             server.call("LOCK.ACQUIRE k c 1 SHARED");
             let again = "LOCK.ACQUIRE k d 100000 LIMIT 9 REQID r";

@@ -76,7 +76,7 @@ on_every_server! {
     }
 
     fn permits_last_through_a_crash_and_a_restore(flavour) {
-        let server = Server::build(flavour).aof().without_follower().start();
+        let server = Server::build(flavour).trusted_aof().without_follower().start();
         let token = fill(&server);
         let (before, dump) = (server.snapshot(), server.call("DUMP k"));
         let server = server.kill().start();
