@@ -61,9 +61,7 @@ class WithLockPostgresTest {
         @WithLock("stock:#{#item}")
         @Transactional
         public void add(Object item) {
-            int before = database.queryForObject("SELECT pieces FROM stock", Integer.class);
-            pause();
-            database.update("UPDATE stock SET pieces = ?", before + 1);
+            increment();
         }
 
         @Async
@@ -75,8 +73,14 @@ class WithLockPostgresTest {
         }
 
         @Transactional
-        public void addThroughThis(String item) {
-            add(item);
+        public void addWithoutLock() {
+            increment();
+        }
+
+        private void increment() {
+            int before = database.queryForObject("SELECT pieces FROM stock", Integer.class);
+            pause();
+            database.update("UPDATE stock SET pieces = ?", before + 1);
         }
     }
 
@@ -152,13 +156,10 @@ class WithLockPostgresTest {
         assertThrows(IllegalArgumentException.class, () -> stock.add(new Object()));
     }
 
-    /**
-     * This test is also the control for the others: it shows that updates do get lost without the
-     * lock.
-     */
+    /** The control for the other tests. */
     @Test
-    void aCallFromTheSameBeanLosesUpdates() throws Exception {
-        assertTrue(lostUpdates(Stock.class, stock -> stock.addThroughThis("a")) > 0);
+    void updatesGetLostWithoutTheLock() throws Exception {
+        assertTrue(lostUpdates(Stock.class, Stock::addWithoutLock) > 0);
     }
 
     private <T> int lostUpdates(Class<T> type, Consumer<T> update) throws Exception {
