@@ -17,21 +17,43 @@ fn no_file_is_created_before_it_is_needed() {
 fn short_leases_write_only_a_header_that_they_make_untrue() {
     let store = new_store();
     for token in 1..100 {
-        store.record(&hold(b"a", token, 29_999), at(0));
-        store.release(hold(b"a", token, 0).lock, None);
+        store.grant(&hold(b"a", token, 29_999), at(0));
+        store.free(hold(b"a", token, 0).lock, None);
     }
     assert_eq!(store.disk().writes.load(SeqCst), 1);
     assert_eq!(kill_and_start(&store, at(1)).1.pause_ms, 30_000);
-    store.record(&hold(b"a", 100, 60_000), at(0));
+    store.grant(&hold(b"a", 100, 60_000), at(0));
     assert_eq!(kill_and_start(&store, at(1)).1.pause_ms, 60_000);
+}
+
+#[test]
+fn many_long_leases_of_one_command_cost_one_write() {
+    let store = new_store();
+    for token in 1..=200_u64 {
+        assert!(store.record(&hold(&token.to_le_bytes(), token, LONG), at(0)));
+    }
+    let before = store.disk().writes.load(SeqCst);
+    store.commit();
+    assert_eq!(store.disk().writes.load(SeqCst) - before, 1);
+    assert_eq!(kill_and_start(&store, at(0)).0.status().holds, 200);
+}
+
+#[test]
+fn an_abandoned_file_is_not_created_again() {
+    let store = new_store();
+    store.grant(&hold(b"a", 1, LONG), at(0));
+    store.abandon();
+    *store.disk().cached() = None;
+    store.take_turn(at(0), true);
+    assert_eq!(store.disk().size(), None);
 }
 
 #[test]
 fn the_pause_is_the_longest_short_lease_of_the_last_minute() {
     let store = new_store();
-    store.record(&hold(b"a", 1, 30_000), at(0));
-    store.record(&hold(b"b", 2, 52_000), at(50_000));
-    store.record(&hold(b"c", 3, LONG), at(50_000));
+    store.grant(&hold(b"a", 1, 30_000), at(0));
+    store.grant(&hold(b"b", 2, 52_000), at(50_000));
+    store.grant(&hold(b"c", 3, LONG), at(50_000));
     for (now, pause_ms) in [(60_000, 30_000), (60_001, 2_000), (110_001, 0)] {
         store.take_turn(at(now), false);
         assert_eq!(kill_and_start(&store, at(now)).1.pause_ms, pause_ms);
@@ -54,7 +76,7 @@ fn a_running_pause_and_replicas_outlast_a_clean_stop() {
 fn the_file_shrinks_when_its_leases_have_expired() {
     let store = new_store();
     for token in 1..5_000_u64 {
-        store.record(&hold(&token.to_le_bytes(), token, 1_000), at(0));
+        store.grant(&hold(&token.to_le_bytes(), token, 1_000), at(0));
     }
     store.take_turn(at(0), true);
     assert!(store.disk().size() > Some(50 * PAGE));
@@ -68,7 +90,7 @@ fn the_file_shrinks_when_its_leases_have_expired() {
 fn a_sweep_checks_each_lease_in_bounded_steps() {
     let (store, mut sweep, mut checked) = (new_store(), Sweep::default(), 0);
     for token in 1..=10_u64 {
-        store.record(
+        store.grant(
             &hold(
                 &token.to_le_bytes(),
                 token,
@@ -92,7 +114,7 @@ fn a_flush_forgets_only_its_database() {
     for (db, key) in [(0, b"a"), (1, b"b"), (2, b"c")] {
         let mut held = hold(key, 1, LONG);
         held.lock.db = db;
-        store.record(&held, at(0));
+        store.grant(&held, at(0));
     }
     for (db, left) in [
         (1, &["a", "c"][..]),
@@ -111,11 +133,11 @@ fn a_flush_forgets_only_its_database() {
 fn a_grant_after_a_flush_brings_no_flushed_hold_back() {
     let store = new_store();
     for token in 1..500_u64 {
-        store.record(&hold(&token.to_le_bytes(), token, LONG), at(0));
+        store.grant(&hold(&token.to_le_bytes(), token, LONG), at(0));
     }
     store.take_turn(at(0), true);
     store.forget_database(None);
-    store.record(&hold(b"a", 500, LONG), at(0));
+    store.grant(&hold(b"a", 500, LONG), at(0));
     store.take_turn(at(0), false);
     let (next, restart) = kill_and_start(&store, at(0));
     assert_eq!(
@@ -128,16 +150,16 @@ fn a_grant_after_a_flush_brings_no_flushed_hold_back() {
 fn the_flag_stays_with_its_grant() {
     let store = new_store();
     let flags = || list(&kill_and_start(&store, at(0)).0, |hold| hold.lacks_data);
-    store.record(
+    store.grant(
         &Hold {
             lacks_data: true,
             ..hold(b"a", 1, LONG)
         },
         at(0),
     );
-    store.record(&hold(b"a", 1, LONG + 1), at(0));
+    store.grant(&hold(b"a", 1, LONG + 1), at(0));
     assert_eq!((flags(), store.has_any_lacking_data()), (vec![true], true));
-    store.record(&hold(b"a", 2, LONG), at(0));
+    store.grant(&hold(b"a", 2, LONG), at(0));
     assert_eq!(
         (flags(), store.has_any_lacking_data()),
         (vec![false], false)
@@ -149,10 +171,10 @@ fn a_failure_is_reported_until_everything_is_written() {
     for has_file in [false, true] {
         let store = new_store();
         if has_file {
-            store.record(&hold(b"a", 1, LONG), at(0));
+            store.grant(&hold(b"a", 1, LONG), at(0));
         }
         store.disk().is_full.store(true, SeqCst);
-        store.record(&hold(b"a", 2, LONG), at(0));
+        store.grant(&hold(b"a", 2, LONG), at(0));
         store.take_turn(at(0), true);
         assert!(store.status().error.is_some());
         store.disk().is_full.store(false, SeqCst);
@@ -169,7 +191,7 @@ fn a_failure_is_reported_until_everything_is_written() {
 fn a_deleted_or_emptied_file_is_written_again() {
     for left in [None, Some(Vec::new())] {
         let store = new_store();
-        store.record(&hold(b"a", 1, LONG), at(0));
+        store.grant(&hold(b"a", 1, LONG), at(0));
         *store.disk().cached() = left;
         store.take_turn(at(0), true);
         let (next, restart) = kill_and_start(&store, at(0));
