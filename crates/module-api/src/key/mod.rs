@@ -22,6 +22,10 @@ use std::ptr;
 use view::READ;
 
 const READ_WRITE: c_int = (raw::REDISMODULE_READ | raw::REDISMODULE_WRITE).cast_signed();
+/// `REDISMODULE_OPEN_KEY_NOTOUCH`.
+const NO_TOUCH: c_int = 1 << 16;
+/// `REDISMODULE_OPEN_KEY_NOEXPIRE`, which Redis 7.0 ignores.
+const NO_EXPIRE: c_int = 1 << 19;
 
 /// Whether a key is currently open.
 static IS_OPEN: MainThread<Cell<bool>> = MainThread(Cell::new(false));
@@ -51,6 +55,12 @@ impl<'c> OpenKey<'c> {
     /// Opens a key of the selected database for reading.
     pub fn new(ctx: Context<'c>, name: Str<'c>) -> Self {
         Self::open(ctx, ctx.db(), Name::borrowed(name), READ)
+    }
+
+    /// Opens a key in `db`, which must be the selected database, for a look that clients cannot notice: it counts as no
+    /// hit and no use. Only Redis 7.0 still deletes the key if it has expired.
+    pub fn peek(ctx: Context<'c>, db: i32, name: Name<'c>) -> Self {
+        Self::open(ctx, db, name, READ_WRITE | NO_TOUCH | NO_EXPIRE)
     }
 
     fn open(ctx: Context<'c>, db: i32, name: Name<'c>, mode: c_int) -> Self {
