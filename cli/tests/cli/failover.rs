@@ -307,6 +307,8 @@ on_servers! {
         for _ in 0..2 {
             cluster.fail_over(0);
             cluster.wait_for_replicas();
+            // A primary that is still paused has no proof for its successor.
+            wait_until("the proof", || cluster.nodes.iter().all(|node| node.info_number("lock", "lock_quiet_ms") == 0));
         }
         let set_node_timeout = |ms: u64| {
             for node in &cluster.nodes {
