@@ -5,7 +5,7 @@
 preparations=(setup build build-last-release setup-lint build-clients)
 gate=(lint test sample scripts partitions upgrade runbooks clients)
 long=(
-  test full-servers servers newest-server modes valgrind oldest-rust long-fuzz instructions
+  test full-servers servers newest-server modes valgrind long-fuzz instructions
   releases runbooks stop-hook partitions monitoring
   clients-python clients-node clients-go clients-java clients-rust mixed-clients examples released-clients
   benchmarks package host bare images
@@ -62,7 +62,6 @@ long_stage() { # STAGE
     newest-server) on_further_servers server docs cli --fetch --on redis-8.10 ;;
     modes) make --keep-going test-configurations test-replicas ;;
     valgrind) make valgrind ;;
-    oldest-rust) make check-oldest-rust ;;
     long-fuzz) make fuzz REDIS_LOCK_FUZZ_SECONDS=60 REDIS_LOCK_OPERATIONS=100000 ;;
     instructions) make instructions ;;
     releases) make test-upgrade ;;

@@ -11,7 +11,7 @@
 
 ARG BASE=redis:8.2
 
-FROM rust:1.88-bookworm AS build
+FROM rust:1.100-bookworm AS build
 # The version of libclang is that of Debian 12; the bindings do not depend on it.
 # hadolint ignore=DL3008
 RUN apt-get update \

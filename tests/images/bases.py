@@ -8,9 +8,9 @@ from pathlib import Path
 import engine
 from engine import podman, run
 
-from testkit import ROOT, flavours
+from testkit import flavours
 
-RUST = (ROOT / ".tools/rust").resolve().parent
+RUST = Path(run("rustc", "--print", "sysroot").strip())
 # Our images' bases have other versions, which conda-forge lacks.
 SERVERS = {"redis": "redis-8.8.0", "valkey": "valkey-9.1.0"}
 # Users' own images, for the target `addon`.

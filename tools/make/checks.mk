@@ -1,14 +1,6 @@
 # Checks that `make lint` leaves out, and tests of the scripts and of the gate.
 
-.PHONY: check-oldest-rust advisories lint-package test-scripts test-gate
-
-# conda-forge's Rust links with a compiler of its own, unless it is told otherwise.
-check-oldest-rust: OLDEST_CARGO = PATH="$(CURDIR)/.tools/rust:$$PATH" RUSTFLAGS="-C linker=cc" CARGO_TARGET_DIR=$(TARGET)/oldest-rust cargo
-check-oldest-rust: ## Check the workspace and the Rust package with the oldest supported Rust (needs micromamba)
-	scripts/install-deps --oldest-rust
-	$(OLDEST_CARGO) --version
-	$(OLDEST_CARGO) check --locked --workspace --all-targets
-	$(OLDEST_CARGO) check --locked --all-features --manifest-path clients/rust/Cargo.toml
+.PHONY: advisories lint-package test-scripts test-gate
 
 # By itself, because the list of faults is fetched anew each time, which takes the internet.
 advisories: ## Check dependencies for security advisories

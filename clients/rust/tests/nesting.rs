@@ -1,6 +1,6 @@
-//! This file compiles only if `acquire` leaves an application 19 levels of `async fn` under the
+//! This file compiles only if `acquire` leaves an application 18 levels of `async fn` under the
 //! default `recursion_limit`. One more level inside the package would break applications that use
-//! all of them. The number depends on the compiler: 19 is that of Rust 1.95, and 18 that of 1.98.
+//! all of them. The number depends on the compiler: 18 is that of Rust 1.100.
 
 use redis_lock_client::{Lock, Locks};
 
@@ -18,13 +18,7 @@ macro_rules! nest {
     };
 }
 
-#[rustversion::before(1.96)]
-nest!(f1 f2 f3 f4 f5 f6 f7 f8 f9 f10 f11 f12 f13 f14 f15 f16 f17 f18 f19);
-#[rustversion::all(since(1.96), before(1.99))]
 nest!(f1 f2 f3 f4 f5 f6 f7 f8 f9 f10 f11 f12 f13 f14 f15 f16 f17 f18);
-// A compiler whose number is not known gets a margin, so that it cannot stop a release.
-#[rustversion::since(1.99)]
-nest!(f1 f2 f3 f4 f5 f6 f7 f8 f9 f10 f11 f12);
 
 #[test]
 fn acquire_compiles_in_deeply_nested_functions() {

@@ -18,7 +18,7 @@ pub struct LockName {
 }
 
 /// The locks of one request: nearly always one.
-pub type LockNames = SmallVec<[LockName; 1]>;
+pub type LockNames = SmallVec<LockName, 1>;
 
 impl LockName {
     pub fn as_lock(&self) -> Lock<'_> {

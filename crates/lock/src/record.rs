@@ -34,7 +34,7 @@ const MAX_DIGITS: usize = 19;
 
 /// The bytes of a record, or of a member of a shared lock's sorted set. Up to 128 bytes are stored without allocating,
 /// which covers an owner of about 100 bytes if there is no request id.
-pub type EncodedBytes = SmallVec<[u8; 128]>;
+pub type EncodedBytes = SmallVec<u8, 128>;
 
 /// The name of a lock's holder: 1..=[`MAX_OWNER_LEN`] arbitrary bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,9 +87,9 @@ impl<'a> RequestId<'a> {
 
     /// Appends `<length>:<request>:`.
     pub(super) fn write_to(self, out: &mut EncodedBytes) {
-        out.extend_from_slice(itoa::Buffer::new().format(self.0.len()).as_bytes());
+        out.extend_from_slice_copy(itoa::Buffer::new().format(self.0.len()).as_bytes());
         out.push(b':');
-        out.extend_from_slice(self.0);
+        out.extend_from_slice_copy(self.0);
         out.push(b':');
     }
 
@@ -167,10 +167,10 @@ impl<'a> Record<'a> {
         let mut out = EncodedBytes::new();
         let mut digits = itoa::Buffer::new();
         let mut field = |out: &mut EncodedBytes, value: u64| {
-            out.extend_from_slice(digits.format(value).as_bytes());
+            out.extend_from_slice_copy(digits.format(value).as_bytes());
             out.push(b':');
         };
-        out.extend_from_slice(match self.request_id {
+        out.extend_from_slice_copy(match self.request_id {
             None => MARKER,
             Some(_) => MARKER_WITH_REQUEST,
         });
@@ -179,7 +179,7 @@ impl<'a> Record<'a> {
         if let Some(request) = self.request_id {
             request.write_to(&mut out);
         }
-        out.extend_from_slice(self.owner.0);
+        out.extend_from_slice_copy(self.owner.0);
         out
     }
 }

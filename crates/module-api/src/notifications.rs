@@ -47,7 +47,7 @@ impl EventClass {
 }
 
 /// Events of one key, in order.
-type Events = SmallVec<[(EventClass, &'static CStr); 4]>;
+type Events = SmallVec<(EventClass, &'static CStr), 4>;
 
 /// A queued batch of keyspace events, or a Pub/Sub message.
 enum Notification {

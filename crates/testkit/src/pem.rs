@@ -103,7 +103,8 @@ impl PrivateKey {
         let bytes: Vec<u8> = numbers.filter_map(|number| number.parse().ok()).collect();
         let decoded = String::from_utf8_lossy(&bytes);
         for line in self.body().into_iter().chain([self.encoded.trim_end()]) {
-            for piece in line.as_bytes().chunks_exact(8).map(String::from_utf8_lossy) {
+            for piece in line.as_bytes().as_chunks::<8>().0 {
+                let piece = String::from_utf8_lossy(piece);
                 assert!(
                     !output.contains(&*piece) && !decoded.contains(&*piece),
                     "the key is in {output}"

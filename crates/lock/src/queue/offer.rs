@@ -36,9 +36,9 @@ pub enum Offer<C> {
 pub struct HandOver<C> {
     pub token: Token,
     /// The granted locks: one, or all locks of a multi-key request.
-    pub locks: SmallVec<[HandedLock; 1]>,
+    pub locks: SmallVec<HandedLock, 1>,
     /// The granted requests: the first waiter, then any re-entries and duplicates from the same owner. Never empty.
-    pub waiters: SmallVec<[GrantedWaiter<C>; 1]>,
+    pub waiters: SmallVec<GrantedWaiter<C>, 1>,
 }
 
 /// One lock of a hand-over.
@@ -171,7 +171,7 @@ impl<C: Client> WaitTable<C> {
         &mut self,
         ticket: Ticket,
         token: Token,
-        mut locks: SmallVec<[HandedLock; 1]>,
+        mut locks: SmallVec<HandedLock, 1>,
         now: Now,
         max_ttl: MaxTtl,
         fence: &mut TokenGenerator,
@@ -214,7 +214,7 @@ impl<C: Client> WaitTable<C> {
         &mut self,
         passed: &mut HandedLock,
         token: Token,
-        granted: &mut SmallVec<[GrantedWaiter<C>; 1]>,
+        granted: &mut SmallVec<GrantedWaiter<C>, 1>,
         now: Now,
         max_ttl: MaxTtl,
         fence: &mut TokenGenerator,
