@@ -29,7 +29,7 @@ class Figure(NamedTuple):
     low: float
     high: float
 
-    def overlaps(self, other: "Figure") -> bool:
+    def overlaps(self, other: Figure) -> bool:
         return self.low <= other.high and other.low <= self.high
 
 

@@ -22,9 +22,9 @@ rust_problem() {
 python_problem() {
   local found
   if found=$(python3 --version 2>/dev/null); then
-    is_at_least "${found#Python }" 3.11 || echo "redis-lock's tests need python3 3.11 or later (found $found)."
+    is_at_least "${found#Python }" 3.15 || echo "redis-lock's tests need python3 3.15 or later (found $found)."
   else
-    offer_problem python3 3.11
+    offer_problem python3 3.15
   fi
 }
 
@@ -48,8 +48,8 @@ check_versions() {
   [ -n "$rust$python$redis" ] || return 0
   {
     [ -z "$rust" ] || printf '%s\n' "$rust" "  Install rustup (https://rustup.rs) and open a new shell. If you have it, run: rustup update stable"
-    [ -z "$python" ] || printf '%s\n' "$python" "  Install python3.11 beside the system's (with apt: python3.11-venv), and run:" \
-      "  python3.11 -m venv ~/python3.11 && . ~/python3.11/bin/activate"
+    [ -z "$python" ] || printf '%s\n' "$python" "  Put a newer one first on the PATH. With micromamba:" \
+      "  micromamba create -y -p ~/newer-python -c conda-forge python=3.15 pip && PATH=~/newer-python/bin:\$PATH"
     [ -z "$redis" ] || printf '%s\n' "$redis" "  Put a newer one first on the PATH. Your own server stays as it is. With micromamba:" \
       "  micromamba create -y -p ~/newer-redis -c conda-forge redis-server && PATH=~/newer-redis/bin:\$PATH" \
       "  Without it, see CONTRIBUTING.md#older-systems."

@@ -81,7 +81,7 @@ class Trial:
         try:
             pid = int((self.server.home / "holder/job.pid").read_text())
             return ") Z " not in Path(f"/proc/{pid}/stat").read_text()
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             return False
 
 
@@ -188,7 +188,7 @@ def failure(title: str, example: Example, day: Day, expected: str) -> str | None
             )
         try:
             found = outcome(Trial(server, example, holder), day)
-        except (AssertionError, OSError, ReplyError):
+        except AssertionError, OSError, ReplyError:
             found = traceback.format_exc()
         return None if found == expected else f"{title}: {found}, not {expected}\n{holder.log()}"
 

@@ -1,4 +1,4 @@
-"""A minimal Debian with an ordinary user, who has sudo, make and Rust.
+"""A minimal Debian with an ordinary user, who has sudo, make, Rust and Python.
 
 The caller is in new mount and PID namespaces, so the mounts and the processes end with it.
 """
@@ -12,7 +12,7 @@ USER = "newcomer"
 CHECKOUT = f"/home/{USER}/My projects/redis-lock (1)"
 # Cargo's `build.build-dir`. From there, no test can find a module by its own path.
 BUILD_DIR = f"/home/{USER}/.cache/cargo builds"
-PATH = "/opt/rust/bin:/usr/local/bin:/usr/bin:/bin"
+PATH = "/opt/rust/bin:/opt/python/bin:/usr/local/bin:/usr/bin:/bin"
 # Downloads need this machine's host names and certificate authorities.
 SHARED_FILES = ("/etc/hosts", "/usr/local/share/ca-certificates")
 
@@ -40,6 +40,19 @@ class Machine:
         mirrors = run("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian").split()
         options = ["--variant=minbase", "--include=sudo,make"]
         run("debootstrap", *options, SUITE, self.root, *mirrors[:1])
+        # Debian's Python is too old.
+        python = ["--prefix", self.root / "opt/python", "--relocate-prefix", "/opt/python"]
+        channel = ["--override-channels", "--channel", "conda-forge"]
+        run(
+            "micromamba",
+            "create",
+            "--yes",
+            "--always-copy",
+            *channel,
+            *python,
+            "python=3.15",
+            "pip",
+        )
         shared = [path for path in SHARED_FILES if Path(path).exists()]
         run("cp", "--recursive", "--dereference", "--parents", *shared, self.root)
         run("chroot", self.root, "/usr/sbin/useradd", "--create-home", "--shell=/bin/bash", USER)
@@ -53,6 +66,8 @@ class Machine:
         enter = ["chroot", f"--userspec={USER}:{USER}", self.root, "/usr/bin/env", "-i"]
         variables = [f"HOME=/home/{USER}", f"USER={USER}", f"PATH={PATH}"]
         variables.append(f"CARGO_BUILD_BUILD_DIR={BUILD_DIR}")
+        # conda-forge's Python would trust only its own certificate authorities.
+        variables.append("PIP_CERT=/etc/ssl/certs/ca-certificates.crt")
         return subprocess.Popen(
             [*enter, f"--chdir={CHECKOUT}", *variables, "bash", "-c", line],
             stdin=subprocess.DEVNULL,

@@ -86,10 +86,10 @@ class Scripts(unittest.TestCase):
             self.assert_only_builds("make test", system)
 
     def test_everything_that_is_too_old_is_named_at_once(self):
-        old = OLD_REDIS | {"rustc": "echo rustc 1.75.0", "python3": "echo Python 3.10.12"}
-        phrases = ["1.75.0", "rustup update", "6.0.16", "micromamba create"]
+        old = OLD_REDIS | {"rustc": "echo rustc 1.99.0", "python3": "echo Python 3.14.8"}
+        phrases = ["1.99.0", "rustup update", "6.0.16", "conda-forge redis-server"]
         self.assert_refuses("make run", old, *phrases)
-        self.assert_refuses("make test", old, *phrases, "3.10.12", "-m venv")
+        self.assert_refuses("make test", old, *phrases, "3.14.8", "conda-forge python=3.15")
 
     def test_a_server_that_is_too_old_is_not_installed(self):
         system = NO_REDIS | {"apt-cache": "echo '  Candidate: 5:6.0.16-1ubuntu1'"}
@@ -104,7 +104,7 @@ class Scripts(unittest.TestCase):
 
     def test_programs_that_a_target_does_not_use_may_be_old(self):
         self.assert_only_builds("make cli", OLD_REDIS)
-        self.assert_only_builds("make run", {"python3": "echo Python 3.10.12"})
+        self.assert_only_builds("make run", {"python3": "echo Python 3.14.8"})
 
     def test_fedora_gets_its_own_package_names(self):
         self.assert_refuses("make test", FEDORA | {"kill": None}, "dnf install procps-ng \n")

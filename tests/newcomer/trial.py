@@ -67,9 +67,7 @@ def play_session(machine, readme, port):
 
 
 def run_python_example(machine, readme, port):
-    """The section's text names one system package, and its shell block has the other steps."""
-    section = readme.partition("## Client libraries")[2]
-    steps = [re.search(r"`(sudo [^`]+)`", section)[1], *block(section, "sh").splitlines()]
+    steps = block(readme.partition("## Client libraries")[2], "sh").splitlines()
     example = block(readme, "python").replace("6379", port)
     output = machine.shell(" && ".join([*steps, f"python3 -c {shlex.quote(example)}"]))
     assert re.search(r"token \d+$", output)
@@ -80,7 +78,7 @@ def make_test(machine):
     assert re.match(r"\d+ tests passed on redis-[\d.]+; \d+ left out", last_line), last_line
     assert not (machine.checkout / ".servers").exists(), "make test fetched a server"
     is_separate = (machine.root / BUILD_DIR[1:] / "debug").exists()
-    assert is_separate, "cargo ignored build.build-dir, which needs Rust 1.91"
+    assert is_separate, "cargo ignored build.build-dir"
 
 
 def main():
@@ -100,7 +98,6 @@ def main():
     readme = (machine.checkout / "README.md").read_text()
     port = make_run(machine)
     play_session(machine, readme, port)
-    # Before the example installs Python, so that `make test` has to do that itself.
     make_test(machine)
     run_python_example(machine, readme, port)
     machine.shell(f"redis-cli -p {port} shutdown nosave")

@@ -1,6 +1,7 @@
 """Chooses among the servers of tools/servers.toml, so that no test has to name a version."""
 
 import os
+import tomllib
 from pathlib import Path
 
 from .paths import ROOT, SERVERS
@@ -11,9 +12,6 @@ DEFAULT = os.environ.get("REDIS_LOCK_SERVER", "default")
 
 def installed(product: str = "") -> list[str]:
     """The supported servers on this machine, oldest first; or else the default server."""
-    # The Python package's tests import the kit on Python 3.10, which has no tomllib.
-    import tomllib
-
     listed = tomllib.loads((ROOT / "tools/servers.toml").read_text())
     names = [name for name, entry in listed.items() if entry["role"] in ("quick", "full")]
     found = [name for name in names if name.startswith(product) and program(name).exists()]

@@ -69,7 +69,7 @@ def _is_free(port: int) -> bool:
 class Process(subprocess.Popen[bytes]):
     """Runs a command in `home`, and appends its output to the file `log` there."""
 
-    _all: ClassVar[weakref.WeakSet["Process"]] = weakref.WeakSet()
+    _all: ClassVar[weakref.WeakSet[Process]] = weakref.WeakSet()
     _all_lock = threading.Lock()
 
     def __init__(
@@ -90,7 +90,7 @@ class Process(subprocess.Popen[bytes]):
             self._all.add(self)
 
     @classmethod
-    def started_under(cls, folder: Path) -> list["Process"]:
+    def started_under(cls, folder: Path) -> list[Process]:
         with cls._all_lock:
             return [process for process in cls._all if process._log.is_relative_to(folder)]
 

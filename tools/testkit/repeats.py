@@ -114,8 +114,8 @@ def setting_up(home: Path) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        # Python 3.10, on which the Python package's tests also run, has no `add_note`.
-        error.__notes__ = [*getattr(error, "__notes__", []), *crash_reports(home), SET_UP_FAILED]
+        for note in (*crash_reports(home), SET_UP_FAILED):
+            error.add_note(note)
         raise
 
 
@@ -127,6 +127,6 @@ class Raised:
     in_set_up: bool
 
     @classmethod
-    def of(cls, error: Exception) -> "Raised":
+    def of(cls, error: Exception) -> Raised:
         in_set_up = SET_UP_FAILED in getattr(error, "__notes__", [])
         return cls("".join(traceback.format_exception(error)), in_set_up)

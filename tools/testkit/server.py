@@ -6,7 +6,7 @@ import tempfile
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from . import flavours
 from .client import Client, ReplyError, info
@@ -79,7 +79,7 @@ class Server:
         try:
             self.control = self.connect()
             fields = self.info("default")
-        except (ConnectionError, FileNotFoundError, ReplyError):
+        except ConnectionError, FileNotFoundError, ReplyError:
             return False
         return int(fields["process_id"]) == self.process.pid and fields.get("loading", "0") == "0"
 
@@ -163,11 +163,10 @@ class Stoppable(Protocol):
     def stop(self) -> None: ...
 
 
-Started = TypeVar("Started", bound=Stoppable)
-
-
 @contextlib.contextmanager
-def temporary(kind: Callable[..., Started], *settings: object, **options: Any) -> Iterator[Started]:
+def temporary[Started: Stoppable](
+    kind: Callable[..., Started], *settings: object, **options: Any
+) -> Iterator[Started]:
     """Runs a server, cluster or Sentinel in a temporary folder for the length of a block."""
     with tempfile.TemporaryDirectory(prefix="redis-lock-") as folder:
         with setting_up(Path(folder)):

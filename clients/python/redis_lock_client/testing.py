@@ -125,14 +125,14 @@ class MemoryServer(SessionSource, _AnyClient):  # type: ignore[misc]
     def __contains__(self, key: str | bytes) -> bool:
         return key in self._data("in")
 
-    def __enter__(self) -> "MemoryServer":
+    def __enter__(self) -> MemoryServer:
         self._data("with").__enter__()
         return self
 
     def __exit__(self, *error: object) -> None:
         self._data("with").__exit__(*error)
 
-    async def __aenter__(self) -> "MemoryServer":
+    async def __aenter__(self) -> MemoryServer:
         await self._data("async with").__aenter__()
         return self
 
@@ -163,7 +163,7 @@ def _shared_runtime(key: Hashable) -> Runtime:
 
 
 class _MemorySession(ServerSession):
-    def __init__(self, runtime: Runtime, memory: Memory, holders: "_Holders") -> None:
+    def __init__(self, runtime: Runtime, memory: Memory, holders: _Holders) -> None:
         topology = MemoryTopology(runtime, memory)
         super().__init__(runtime, topology)
         self.scheduler = _WatchedScheduler(self, holders)

@@ -10,7 +10,6 @@ import pytest
 from testkit import Server
 
 PACKAGE = pathlib.Path(__file__).parents[1]
-STARTS_NO_LATE_THREADS = (3, 12, 0) <= sys.version_info[:3] <= (3, 12, 2)
 
 
 @pytest.mark.parametrize("main_thread", ["join", "end"])
@@ -23,5 +22,4 @@ def test_a_threads_first_lock_is_renewed(server: Server, main_thread: str) -> No
         timeout=60,
         check=True,
     )
-    is_lost = STARTS_NO_LATE_THREADS and main_thread == "end"
-    assert done.stdout == ("lost\n" if is_lost else "renewed\n"), done.stderr
+    assert done.stdout == "renewed\n", done.stderr

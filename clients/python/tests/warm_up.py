@@ -1,6 +1,5 @@
 """Gives a client exactly one idle connection, for tests that count connections."""
 
-import gc
 import sys
 import traceback
 
@@ -9,22 +8,11 @@ from redis_lock_client._transport.lane import Lane
 from testkit import wait_until
 
 
-def current_frames():
-    """Python 3.11 can deadlock if it collects garbage inside `sys._current_frames`."""
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
-        return sys._current_frames()
-    finally:
-        if was_enabled:
-            gc.enable()
-
-
 def is_draining(lock):
     return any(
         frame.f_code is Lane.drain.__code__
         and frame.f_locals.get("self") in lock._session().transport._own_lanes
-        for top in current_frames().values()
+        for top in sys._current_frames().values()
         for frame, _ in traceback.walk_stack(top)
     )
 

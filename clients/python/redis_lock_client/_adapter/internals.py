@@ -1,6 +1,6 @@
 """Each private or undocumented name that the package relies on, and what happens without it.
 
-Tested with redis-py 5.0 to 8.2, valkey-py 6.2 and Python 3.10 to 3.14.
+Tested with redis-py 5.0 to 8.2, valkey-py 6.2 and Python 3.15.
 """
 
 from typing import Any

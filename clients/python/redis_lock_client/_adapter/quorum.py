@@ -1,7 +1,7 @@
 """The clients of a quorum's coordinators."""
 
 from collections.abc import Sequence
-from typing import Any, TypeAlias
+from typing import Any
 
 from .library import Client, Library, library_of
 
@@ -31,4 +31,4 @@ class Quorum:
 
 
 # The type of a lock's first argument. A `MemoryServer` counts as a `Client`.
-LockClient: TypeAlias = Client | Quorum
+LockClient = Client | Quorum

@@ -1,8 +1,7 @@
 """Stops the body of an `async with` whose lock is lost.
 
-One cancellation is not enough: before Python 3.12 `asyncio.wait_for`, which redis-py calls for each
-command, swallows one that arrives together with the result. So the task is cancelled again until
-it leaves the block, except while it cleans up in a `finally` or an `except`.
+One cancellation is not enough: the work, or a library that it calls, can swallow it. So the task is
+cancelled again until it leaves the block, except while it cleans up in a `finally` or an `except`.
 
 A block inside an async generator is not running while the consumer handles an item. Cancelling the
 task then would hit the consumer, and never reach the block, so it waits for the generator's turn.
@@ -26,7 +25,7 @@ class Canceller:
     def __init__(self, task: asyncio.Task[Any]) -> None:
         self._task = task
         self._loop = task.get_loop()
-        self._earlier = task.cancelling() if sys.version_info >= (3, 11) else 0
+        self._earlier = task.cancelling()
         self._count = 0
         self._cancelled_at = 0.0
         self._timer: asyncio.Handle | None = None
@@ -54,19 +53,15 @@ class Canceller:
     def disarm(self) -> bool:
         """Stops cancelling the task, and undoes the cancellations so far.
 
-        Returns True if this object has cancelled the task. From Python 3.11 on, it returns False if
-        other code has cancelled the task too.
+        Returns True if this object has cancelled the task, and no other code has.
         """
         self._is_armed, self._old_error = False, None
         if self._timer:
             self._timer.cancel()
         count, self._count = self._count, 0
-        if sys.version_info >= (3, 11):
-            for _ in range(count):
-                self._task.uncancel()
-            if self._task.cancelling() > self._earlier:
-                return False
-        return count > 0
+        for _ in range(count):
+            self._task.uncancel()
+        return count > 0 and self._task.cancelling() <= self._earlier
 
     def _check_after_next_step(self) -> None:
         # Check after each step of the task, because the generator may stay inside the block for

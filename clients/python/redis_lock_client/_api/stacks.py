@@ -6,7 +6,6 @@ Some of that state has no public attribute, and is read through `gc.get_referent
 import asyncio
 import gc
 import inspect
-import sys
 from types import CodeType, FrameType
 from typing import Any
 
@@ -79,8 +78,8 @@ def _handled_by(awaited: object) -> list[BaseException]:
     errors: list[BaseException] = [
         part for part in parts if isinstance(part, (asyncio.CancelledError, LockLost))
     ]
-    # From Python 3.11 on, a coroutine's referents include its local variables, so remove those.
-    if errors and sys.version_info >= (3, 11) and (frame := _frame_of(awaited)):
+    # A coroutine's referents include its local variables, so remove those.
+    if errors and (frame := _frame_of(awaited)):
         in_cells = frame.f_code.co_cellvars + frame.f_code.co_freevars
         for name, value in frame.f_locals.items():
             if isinstance(value, BaseException) and name not in in_cells and value in errors:

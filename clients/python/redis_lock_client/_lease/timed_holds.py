@@ -17,7 +17,7 @@ from .release import GONE
 from .watch import Watch
 
 # Keyed by session, key and owner, with the latest grant last.
-_holds: dict[tuple[Session, bytes, bytes], list["TimedHold"]] = {}
+_holds: dict[tuple[Session, bytes, bytes], list[TimedHold]] = {}
 # The runtimes that will call `_abandon_all` when their event loop shuts down.
 _hooked: weakref.WeakSet[Runtime] = weakref.WeakSet()
 

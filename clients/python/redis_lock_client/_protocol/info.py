@@ -27,7 +27,7 @@ def is_blocked_for_ever(reply: object) -> bool:
         # Without waiters, either the wait is over or a client with a thread-local prefix has
         # inspected the wrong key.
         return info["ttl"] == -1 and text_of(info["layout"]) != "module" and bool(info["waiters"])
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return False
 
 
@@ -35,7 +35,7 @@ def is_free_with_waiters(reply: object) -> bool:
     """Whether a LOCK.INFO reply shows waiters for a lock that has no holder."""
     try:
         return state_of(reply) == "free" and bool(_fields(reply)["waiters"])
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return False
 
 

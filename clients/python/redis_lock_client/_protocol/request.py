@@ -31,7 +31,7 @@ class Request:
     expires: float
     # Called with the finished request, usually in the background, and must not block. It is set to
     # None once the request is finished or cancelled.
-    on_reply: "Callable[[Request], None] | None" = lambda _: None
+    on_reply: Callable[[Request], None] | None = lambda _: None
     # If true, the request is never retried, and even a transient error becomes its reply.
     is_single: bool = False
     # The length of the lease that this renewal keeps alive, or 0 if the request is no renewal.

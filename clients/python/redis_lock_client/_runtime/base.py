@@ -41,12 +41,12 @@ class Guarded:
     releases its mutex. The one thread that is left therefore gets a fresh mutex.
     """
 
-    def __init__(self, mutex: "threading.RLock | None" = None) -> None:
+    def __init__(self, mutex: threading.RLock | None = None) -> None:
         self._mutex = mutex or threading.RLock()
         self._mutex_at_exit = threading.RLock()
 
     @property
-    def mutex(self) -> "threading.RLock":
+    def mutex(self) -> threading.RLock:
         return self._mutex_at_exit if sys.is_finalizing() else self._mutex
 
 

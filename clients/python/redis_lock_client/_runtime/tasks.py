@@ -54,7 +54,7 @@ class AsyncioRuntime(Runtime):
         self._starting: dict[Job, tuple[asyncio.Task[None], float]] = {}
         # The event loop itself does not keep a task alive.
         self._tasks: dict[asyncio.Task[None], Job] = {}
-        self._shutdown_hooks: list[AsyncGenerator[None, None]] = []
+        self._shutdown_hooks: list[AsyncGenerator[None]] = []
 
     @staticmethod
     def recover() -> None:
@@ -151,7 +151,7 @@ class AsyncioRuntime(Runtime):
     def at_shutdown(self, job: Job) -> None:
         # `asyncio.run()` has no shutdown hook, but it closes suspended async generators. So suspend
         # one.
-        async def hook() -> AsyncGenerator[None, None]:
+        async def hook() -> AsyncGenerator[None]:
             try:
                 yield
             finally:
@@ -182,12 +182,12 @@ class AsyncioRuntime(Runtime):
         try:
             return await work
         except asyncio.CancelledError:
-            if has_expired and (sys.version_info < (3, 11) or task.cancelling() == 1):
+            if has_expired and task.cancelling() == 1:
                 raise TimeoutError from None
             raise
         finally:
             cancel_limit()
-            if sys.version_info >= (3, 11) and has_expired:
+            if has_expired:
                 task.uncancel()
 
     async def in_context(self, context: Context, work: Coroutine[Any, Any, T]) -> T:
