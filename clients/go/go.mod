@@ -3,7 +3,7 @@ module redis-lock.invalid/redis-lock.git/clients/go
 // The domain above is reserved, and stands in until the project has a public address.
 
 // These are the oldest versions that work. Raising one raises it in every application.
-go 1.22
+go 1.27.0
 
 require github.com/redis/go-redis/v9 v9.0.5
 

@@ -1,9 +1,3 @@
-//go:build go1.25
-
-// testing/synctest needs the timer implementation of Go 1.23. The "go 1.22" line in go.mod disables it, so enable it
-// here.
-//go:debug asynctimerchan=0
-
 package redislock
 
 import (

@@ -1,7 +1,7 @@
 // A module of its own, so that the versions under test are no requirement of the package.
 module tests
 
-go 1.26.0
+go 1.27.0
 
 require github.com/redis/go-redis/v9 v9.24.1
 

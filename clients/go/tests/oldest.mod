@@ -1,6 +1,6 @@
 module tests
 
-go 1.22
+go 1.27.0
 
 require (
 	github.com/redis/go-redis/v9 v9.0.5

@@ -1,7 +1,3 @@
-// testing/synctest needs the timer implementation of Go 1.23. The "go 1.22" line in oldest.mod disables it, so enable
-// it here.
-//go:debug asynctimerchan=0
-
 package redislock_test
 
 import (
