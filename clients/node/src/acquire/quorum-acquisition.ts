@@ -63,7 +63,7 @@ export class QuorumAcquisition extends Acquisition<QuorumSession> {
   }
 
   async #ask(queue: LocalQueue): Promise<Lease> {
-    for (let failures = 0; ; ) {
+    for (let failures = 0; ;) {
       const blocks = queue.isContended && this.clock.now() < this.deadline;
       const attempt = this.#newAttempt(blocks);
       const reply = await (blocks

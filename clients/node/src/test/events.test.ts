@@ -19,10 +19,10 @@ import {
   PeriodicExportingMetricReader,
 } from "@opentelemetry/sdk-metrics";
 import {
-  BasicTracerProvider,
   InMemorySpanExporter,
   SimpleSpanProcessor,
-} from "@opentelemetry/sdk-trace-base";
+  TracerProvider,
+} from "@opentelemetry/sdk-trace";
 import { Redis } from "ioredis";
 import {
   acquire,
@@ -372,9 +372,9 @@ test("the README's listener counts each lock, and puts each wait into its reques
   const spans = new InMemorySpanExporter();
   const exporter = new InMemoryMetricExporter(AggregationTemporality.CUMULATIVE);
   const meters = new MeterProvider({ readers: [new PeriodicExportingMetricReader({ exporter })] });
-  const spanProcessors = [new SimpleSpanProcessor(spans)];
+  const spanProcessors = [new SimpleSpanProcessor({ exporter: spans })];
   context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
-  trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors }));
+  trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors }));
   metrics.setGlobalMeterProvider(meters);
   t.after(() => meters.shutdown());
 

@@ -4,7 +4,6 @@ import { readFile, writeFile } from "node:fs/promises";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import typescript from "typescript";
 import { Server } from "./server.js";
 
 test("the code of the README and the reference runs, as one program that ends", async () => {
@@ -20,14 +19,8 @@ test("the code of the README and the reference runs, as one program that ends", 
       "new Redis()",
       `new Redis(${server.port})`,
     );
-    const { outputText } = typescript.transpileModule(program, {
-      compilerOptions: {
-        target: typescript.ScriptTarget.ES2022,
-        module: typescript.ModuleKind.ESNext,
-      },
-    });
-    const file = fileURLToPath(new URL("readme.js", import.meta.url));
-    await writeFile(file, outputText);
+    const file = fileURLToPath(new URL("readme.ts", import.meta.url));
+    await writeFile(file, program);
     const { stdout } = await promisify(execFile)(process.execPath, [file], { timeout: 60_000 });
     assert.equal(stdout, "somebody else writes the report\nheld to the end\n");
   } finally {
