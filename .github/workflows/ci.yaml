@@ -18,7 +18,7 @@ concurrency:
 env:
   LONG: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'yes' || '' }}
   # The Rust whose clippy and rustfmt must pass. It is fixed, so that a new lint cannot stop a release.
-  LINT_RUST: "1.98.1"
+  LINT_RUST: "1.100.1"
 
 jobs:
   list:
@@ -54,6 +54,11 @@ jobs:
       - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
         with:
           init-shell: none
+      # The runner's are too old. Go fetches the release that a go.mod asks for.
+      - run: |
+          micromamba create --yes --channel conda-forge --prefix "$RUNNER_TEMP/languages" python=3.15 pip nodejs=26 openjdk=25
+          echo "$RUNNER_TEMP/languages/bin" >>"$GITHUB_PATH"
+          echo "JAVA_HOME=$RUNNER_TEMP/languages/lib/jvm" >>"$GITHUB_ENV"
       - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
         id: servers
         with:
@@ -62,9 +67,9 @@ jobs:
       # Debian's servers come through the apt of a Debian, and then run on any Linux.
       - if: steps.servers.outputs.cache-hit != 'true'
         run: |
-          docker run --rm --user "$(id -u)" --volume "$PWD:/source" python:3.13-slim-trixie /source/scripts/fetch-servers
+          docker run --rm --user "$(id -u)" --volume "$PWD:/source" python:3.15-slim-trixie /source/scripts/fetch-servers
           scripts/fetch-servers --strict
-      - if: matrix.stage == 'lint'
+      - if: matrix.stage != 'test'
         run: |
           rustup toolchain install "$LINT_RUST" --profile minimal --component clippy,rustfmt --no-self-update
           rustup default "$LINT_RUST"
@@ -110,6 +115,7 @@ jobs:
           persist-credentials: false
       - if: runner.os == 'macOS'
         run: brew install redis
+      - run: rustup update stable --no-self-update && rustup default stable
       # It brings rpmbuild, too.
       - run: scripts/install-deps --test-package
       - run: make package TARGETS="$TARGETS"

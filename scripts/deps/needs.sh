@@ -24,8 +24,8 @@ need_python() {
 }
 
 need_node() {
-  # Node 20 is newer than what Debian 12 has, so there it comes from somewhere else.
-  need nodejs node node -e 'process.exit(process.versions.node.split(".")[0] < 20 ? 1 : 0)'
+  # Node.js 26 is newer than what Debian has, so there it comes from somewhere else.
+  need nodejs node node -e 'process.exit(process.versions.node.split(".")[0] < 26 ? 1 : 0)'
   need npm node has npm
 }
 
@@ -170,9 +170,8 @@ need_for() { # OPTION
       need_python
       need debootstrap debootstrap has debootstrap
       ;;
-    --oldest-rust) tool_sets+=(oldest-rust) ;;
     --images)
-      tool_sets+=(compose oldest-rust)
+      tool_sets+=(compose)
       need_python
       need debootstrap debootstrap has debootstrap
       need podman podman has podman
