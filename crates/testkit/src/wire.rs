@@ -115,7 +115,10 @@ static TRUST: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| {
         .expect("an authority");
     // Use TLS 1.2. With 1.3, the server sends session tickets after the handshake. A client that closes without reading
     // them resets the connection, and the server may then miss the client's last request.
-    #[expect(deprecated, reason = "its successor needs ring's provider, which is deprecated too")]
+    #[expect(
+        deprecated,
+        reason = "its successor needs ring's provider, which is deprecated too"
+    )]
     let config = ClientConfig::builder_with_protocol_versions(&[&TLS12]);
     let config = config.with_root_certificates(roots);
     Arc::new(config.with_no_client_auth())
