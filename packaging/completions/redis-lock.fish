@@ -128,7 +128,7 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -l cacert 
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -l cert -d 'The client certificate, in PEM format' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -l key -d 'The private key of the client certificate' -r -F
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -l json -d 'Print JSON'
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -l best-effort -d 'Accept that a crash or a failover can give a lock a second holder, where no server has lock.max-ttl'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -l best-effort -d 'Accept the gaps of the defaults, where no server has lock.max-ttl: a lost disk, a power cut or an unusual failover can give a lock a second holder'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -l help -d 'Print help, as -h does without a host'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand doctor" -l tls -d 'Connect with TLS, as rediss:// does'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand ready" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r
@@ -192,7 +192,7 @@ complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -l key -d '
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -l yes -d 'Apply the plan, instead of only showing it'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -l force -d 'Go on although a check fails. The next restart can then lose data'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -l stop-hook -d 'Instead, install the systemd drop-in that hands over before the server stops'
-complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -l best-effort -d 'Add the module without lock.max-ttl and min-replicas-to-write. A crash or a failover can then give a lock a second holder'
+complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -l best-effort -d 'Add the module with its defaults, without lock.max-ttl and min-replicas-to-write. A lost disk, a power cut or an unusual failover can then give a lock a second holder'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -l help -d 'Print help, as -h does without a host'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand setup" -l tls -d 'Connect with TLS, as rediss:// does'
 complete -c redis-lock -n "__fish_redis_lock_using_subcommand remove" -s u -l url -d 'The server: redis://[user@]host[:port][/database], rediss:// for TLS, or host:port. Repeat it for more Sentinels, cluster nodes or coordinators' -r

@@ -7,7 +7,7 @@
 #
 # For replicas under Sentinel, use sentinel.yaml: a chart's own hooks pause locking at every rollout.
 
-# The chart's default adds replicas, which lack the settings that guard against a second holder.
+# The chart's default adds replicas, which lack the strict level's settings.
 architecture: standalone
 
 master:

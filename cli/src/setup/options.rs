@@ -36,8 +36,8 @@ pub(crate) struct Options {
     /// Instead, install the systemd drop-in that hands over before the server stops
     #[arg(long, conflicts_with_all = ["max_ttl", "module"])]
     pub(super) stop_hook: bool,
-    /// Add the module without lock.max-ttl and min-replicas-to-write. A crash or a failover can then give a lock a
-    /// second holder
+    /// Add the module with its defaults, without lock.max-ttl and min-replicas-to-write. A lost disk, a power cut or
+    /// an unusual failover can then give a lock a second holder
     #[arg(long, conflicts_with_all = ["max_ttl", "stop_hook"])]
     pub(super) best_effort: bool,
 }
@@ -46,8 +46,7 @@ fn max_ttl(text: &str) -> Result<Duration, String> {
     let time = duration::with_unit(text)?;
     if time.as_millis() == 0 {
         return Err(
-            "must be at least 1ms: without a limit, a crash can give a lock two holders. To accept that, use \
-             --best-effort instead".to_owned(),
+            "must be at least 1ms: the strict level needs a limit. To have none, use --best-effort instead".to_owned(),
         );
     }
     Ok(time)
