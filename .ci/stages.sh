@@ -6,7 +6,7 @@ preparations=(setup build build-last-release setup-lint build-clients)
 gate=(lint test sample scripts partitions upgrade runbooks clients)
 long=(
   test full-servers servers newest-server modes valgrind long-fuzz instructions
-  releases runbooks stop-hook partitions monitoring
+  releases runbooks stop-hook partitions lifetime monitoring
   clients-python clients-node clients-go clients-java clients-rust mixed-clients examples released-clients
   benchmarks package host bare images
 )
@@ -68,6 +68,7 @@ long_stage() { # STAGE
     runbooks) make test-runbooks ;;
     stop-hook) make test-stop-hook ;;
     partitions) make test-partitions ;;
+    lifetime) make test-lifetime ;;
     monitoring) make test-monitoring ;;
     # These three lines are `make test-clients-long`, which takes hours in one piece.
     clients-*) make test-packages-long PACKAGES="${1#clients-}" ;;

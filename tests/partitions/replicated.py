@@ -37,7 +37,8 @@ class Replicated:
         }
         self._set_up(servers, watchers, options)
         wait_until("the primary has all replicas", self.has_all_replicas, interval=0.1)
-        self.servers[0].call("LOCK.QUIET", "END")
+        if self.servers[0].modules:
+            self.servers[0].call("LOCK.QUIET", "END")
 
     def _set_up(self, servers, watchers, options):
         raise NotImplementedError

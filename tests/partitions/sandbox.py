@@ -58,7 +58,7 @@ def run(script, name, *arguments):
 def enter():
     """Hides the machine's named namespaces and host names. Refuses to run outside a sandbox."""
     if os.getpid() != 1:
-        sys.exit("this script changes the network: start it by run.py or gaps.py")
+        sys.exit("this script changes the network: start it by run.py, lifetime.py or gaps.py")
     subprocess.run(["mount", "-t", "tmpfs", "scratch", SCRATCH], check=True)
     hosts = SCRATCH / "hosts"
     hosts.write_text("127.0.0.1 localhost\n")

@@ -1,7 +1,7 @@
 # Tests of whole deployments: runbooks, the stop hook, partitions, monitoring, hosts and images.
 
 .PHONY: test-runbooks build-last-release test-runbooks-sample sample-runbooks sample-stop-hook test-stop-hook
-.PHONY: test-stop-matrix test-partitions test-partitions-sample gaps test-monitoring test-host test-bare test-images
+.PHONY: test-stop-matrix test-partitions test-partitions-sample test-lifetime gaps test-monitoring test-host test-bare test-images
 
 # Without ON, each layout runs on one or two servers. ON=all runs each on every server.
 RUNBOOKS = PYTHONPATH=tools:clients/python:$(TARGET)/runbooks python3 tests/runbooks/run.py \
@@ -31,10 +31,10 @@ test-stop-matrix: servers build-tests $(RELEASES)/$(LAST)/$(LIBRARY) $(RELEASES)
 	PYTHONPATH=tools python3 tests/runbooks/stop_matrix.py "$(ARTIFACTS)/debug/redis-lock" "$(LAST_FOLDER)" \
 	  $(if $(ALL),--all) $(if $(ONLY),-k $(ONLY))
 
-# These three need root, or sudo. SEEDS=1-25 runs a long history of each layout for each seed, LAYOUTS="sentinel quorum3" only these.
+# These four need root, or sudo. SEEDS=1-25 runs a long history of each layout for each seed, LAYOUTS="sentinel quorum3" only these.
 AS_ROOT = $(if $(filter 0,$(shell id -u)),,sudo --preserve-env env "PATH=$$PATH:/usr/sbin:/sbin" "HOME=$$HOME" "PYTHONPATH=$$PYTHONPATH")
 test-partitions gaps: export REDIS_LOCK_MODULE ?= $(RELEASE_MODULE)
-test-partitions test-partitions-sample gaps test-gate: export PYTHONPATH = $(CURDIR)/tools:$(CURDIR)/clients/python:$(abspath $(TARGET))/runbooks
+test-partitions test-partitions-sample test-lifetime gaps test-gate: export PYTHONPATH = $(CURDIR)/tools:$(CURDIR)/clients/python:$(abspath $(TARGET))/runbooks
 test-partitions: servers $(TARGET)/runbooks/redis ## Check histories under real network partitions, as root
 	scripts/install-deps --partitions
 	$(MAKE) --no-print-directory build
@@ -43,6 +43,10 @@ test-partitions: servers $(TARGET)/runbooks/redis ## Check histories under real 
 test-partitions-sample: export REDIS_LOCK_MODULE ?= $(DEBUG_MODULE)
 test-partitions-sample: setup-tests build-tests ## Check two such histories under Sentinel and one of a quorum, as root
 	$(AS_ROOT) python3 tests/partitions/run.py --sample
+
+test-lifetime: export REDIS_LOCK_MODULE ?= $(DEBUG_MODULE)
+test-lifetime: setup-tests build-tests build-last-release ## Install, upgrade, reboot, crash, cut and roll back under load, as root
+	$(AS_ROOT) python3 tests/partitions/lifetime.py "$(LAST_FOLDER)" "$(ARTIFACTS)/debug/redis-lock" $(LAYOUTS)
 
 gaps: servers $(TARGET)/runbooks/redis ## Measure the pause after the loss of a server, beside etcd, as root
 	scripts/install-deps --partitions --bench
