@@ -43,7 +43,7 @@ impl Disk for Memory {
 /// copies a piece, or changes the length.
 fn edited(data: &[u8]) -> Vec<u8> {
     let mut file = WHOLE.to_vec();
-    for edit in data.chunks_exact(4) {
+    for edit in data.as_chunks::<4>().0 {
         let at = usize::from(u16::from_le_bytes([edit[1], edit[2]])) % (2 * WHOLE.len());
         let from = usize::from(edit[3]) * 64 % WHOLE.len();
         let bytes = match edit[0] % 3 {
