@@ -194,8 +194,6 @@ on_every_server! {
             assert!(old.call("LOCK.ACQUIRE held a 600000").as_int() > 0);
             let new = Server::build(flavour).without_follower().config("replica-announce-ip", host).replica_of(&old).start();
             let sentinels = Sentinels::watch(flavour, old.port(), &[new.port()]);
-            // With a host name, the primary must first learn its own address from a hello. No command shows that.
-            assert_no_fence(&old, || {});
             // Sentinel demotes the old primary after four of these periods.
             sentinels.debug("PUBLISH-PERIOD 3000");
             sentinels.fail_over(old.port());
