@@ -26,11 +26,8 @@ export function addListener(listener: (event: LockEvent) => unknown): () => void
   holds.subscribe(subscriber);
   return () => {
     isRemoved = true;
-    // Unsubscribe later: Node.js 20 skips the next subscriber if one is removed during an event.
-    void Promise.resolve().then(() => {
-      acquisitions.unsubscribe(subscriber);
-      holds.unsubscribe(subscriber);
-    });
+    acquisitions.unsubscribe(subscriber);
+    holds.unsubscribe(subscriber);
   };
 }
 
