@@ -7,6 +7,7 @@ brew=()
 components=
 tool_sets=()
 uses_python=
+uses_node=
 only_packs=
 
 # need APT-PACKAGE BREW-FORMULA CHECK [ARG...]: notes the package as missing when CHECK fails.
@@ -24,8 +25,8 @@ need_python() {
 }
 
 need_node() {
-  # Node.js 26 is newer than what Debian has, so there it comes from somewhere else.
-  need nodejs node node -e 'process.exit(process.versions.node.split(".")[0] < 26 ? 1 : 0)'
+  need nodejs node has node
+  uses_node=yes
   need npm node has npm
 }
 

@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2154 # scripts/install-deps and needs.sh set the variables.
-# Refuses a Rust, a Python or a Redis that is too old, and prints the remedy.
+# Refuses a Rust, a Python, a Node.js or a Redis that is too old, and prints the remedy.
 
 is_at_least() { # VERSION OLDEST
   [ "$(printf '%s\n' "$1" "$2" | sort -V | head -n 1)" = "$2" ]
@@ -28,6 +28,15 @@ python_problem() {
   fi
 }
 
+node_problem() {
+  local found
+  if found=$(node --version 2>/dev/null); then
+    is_at_least "${found#v}" 26 || echo "redis-lock needs nodejs 26 or later (found $found)."
+  else
+    offer_problem nodejs 26
+  fi
+}
+
 redis_problem() {
   local kind
   for kind in ${checked_programs[@]+"${checked_programs[@]}"}; do
@@ -41,15 +50,18 @@ redis_problem() {
 
 # Names everything that is too old in one message, since no system package would help.
 check_versions() {
-  local rust python='' redis
+  local rust python='' node='' redis
   rust=$(rust_problem)
   [ -z "$uses_python" ] || python=$(python_problem)
+  [ -z "$uses_node" ] || node=$(node_problem)
   redis=$(redis_problem)
-  [ -n "$rust$python$redis" ] || return 0
+  [ -n "$rust$python$node$redis" ] || return 0
   {
     [ -z "$rust" ] || printf '%s\n' "$rust" "  Install rustup (https://rustup.rs) and open a new shell. If you have it, run: rustup update stable"
     [ -z "$python" ] || printf '%s\n' "$python" "  Put a newer one first on the PATH. With micromamba:" \
       "  micromamba create -y -p ~/newer-python -c conda-forge python=3.15 pip && PATH=~/newer-python/bin:\$PATH"
+    [ -z "$node" ] || printf '%s\n' "$node" "  Put a newer one first on the PATH. With micromamba:" \
+      "  micromamba create -y -p ~/newer-node -c conda-forge nodejs=26 && PATH=~/newer-node/bin:\$PATH"
     [ -z "$redis" ] || printf '%s\n' "$redis" "  Put a newer one first on the PATH. Your own server stays as it is. With micromamba:" \
       "  micromamba create -y -p ~/newer-redis -c conda-forge redis-server && PATH=~/newer-redis/bin:\$PATH" \
       "  Without it, see CONTRIBUTING.md#older-systems."

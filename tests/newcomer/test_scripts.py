@@ -96,6 +96,12 @@ class Scripts(unittest.TestCase):
         self.assert_refuses("make run", system, "apt offers 6.0.16")
         self.assert_refuses("make test", system, "apt offers 6.0.16")
 
+    def test_a_node_that_is_too_old_is_not_installed(self):
+        command = "scripts/install-deps --node"
+        self.assert_refuses(command, {"node": "echo v20.19.2"}, "v20.19.2", "nodejs=26")
+        offer = {"apt-cache": "echo '  Candidate: 20.19.2+dfsg-1'"}
+        self.assert_refuses(command, offer, "apt offers 20.19.2")
+
     def test_a_named_server_counts_instead_of_the_systems(self):
         old, new = OLD_REDIS["redis-server"], DEBIAN["redis-server"]
         for command in ("REDIS_SERVER=$HOME/other make run", "make test ON=$HOME/other"):
