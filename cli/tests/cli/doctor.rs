@@ -193,6 +193,15 @@ on_servers! {
         assert!((30_000..=37_302).contains(&left), "{left}");
     }
 
+    fn doctor_forecasts_the_longer_pause_of_a_restart_while_the_replica_is_down(flavour) needs(replicaof, own_config) {
+        let primary = Server::build(flavour).without_follower().start();
+        let replica = Server::build(flavour).without_follower().replica_of(&primary).start();
+        let sentinels = Sentinels::watch(flavour, primary.port(), &[replica.port()]);
+        drop(replica);
+        let report = redis_lock_at(&urls([sentinels.ports()[0]]), "doctor --best-effort --json").json(1);
+        assert_eq!(report["crash"]["no_grants_ms"], 45_302, "{report}");
+    }
+
     fn doctor_warns_if_one_host_has_a_replica_and_most_sentinels(flavour) needs(replicaof, own_config) {
         let primary = Server::build(flavour).without_follower().config("bind", "127.0.0.1 127.0.0.2").start();
         let replica = Server::build(flavour).without_follower().replica_of(&primary).start();
