@@ -93,7 +93,7 @@ on_every_server! {
         assert_eq!(new.call("LOCK.RENEW held a 600000"), 1);
         assert_eq!(new.call("LOCK.RELEASE held a"), 1);
         ok(&new, "SET data 1");
-        assert!(format!("{:?}", new.call("LOCK.DOCTOR")).contains("lock.failover-quiet is granted that much sooner"));
+        assert!(format!("{:?}", new.call("LOCK.DOCTOR")).contains("a shorter TTL is granted sooner"));
 
         eventually("the grants", || new.info_number("lock", "lock_handovers") == 3);
         assert!(before.elapsed() > MARGIN + Duration::from_millis(500));
