@@ -6,6 +6,7 @@ LAST_RELEASE is the folder of that release's module. The layouts run side by sid
 sandbox. No lock may get two holders, and no planned step may lose a write.
 """
 
+import itertools
 import os
 import random
 import sys
@@ -87,10 +88,14 @@ def inside_sandbox(folder, name, last_folder, program):
     except Exception as error:
         traceback.print_exc()
         failures.append(f"{type(error).__name__}: {error}".splitlines()[0])
+    history.keep_logs(Path(folder))
     if failures := (history.check(stage) if stage else []) + failures:
-        history.keep_logs(Path(folder))
         sys.exit("; ".join(failures))
-    print(f"{len(stage.load.holds())} grants, one holder, rising tokens, no write lost")
+    holds = stage.load.holds()
+    grants = sorted(hold.since - stage.start for hold in holds if hold.key == "busy")
+    since, until = max(itertools.pairwise(grants), key=lambda gap: gap[1] - gap[0])
+    print(f"{len(holds)} grants, one holder, rising tokens, no write lost", end=", ")
+    print(f"longest pause from {since:.0f} to {until:.0f} s")
 
 
 def main(last_folder, program, *names):
