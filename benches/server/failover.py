@@ -1,7 +1,8 @@
 """For how long no lock is granted after a planned failover or a crash, beside a plain SET.
 
 A probe on each server sends both over and over, so the figures leave out the time that a client
-takes to find the new primary. The servers have the settings of docs/operate/failures.md.
+takes to find the new primary. Each event runs with the defaults and one replica, and with the strict
+settings of docs/operate/failures.md and two.
 """
 
 import contextlib
@@ -33,6 +34,9 @@ from testkit.deployments import (
 ROUNDS = sized(3, 1)
 # After a planned failover, the first grant may come this many seconds after the first SET.
 MAX_DELAY_S = 1
+# The packages' default. Without `lock.max-ttl`, a pause depends on it.
+TTL_MS = 30_000
+LEVELS = ("defaults", "strict")
 
 
 class Outage(NamedTuple):
@@ -46,9 +50,9 @@ class Outage(NamedTuple):
 class Probe(threading.Thread):
     """Records when a server accepts a SET, and when it grants a free lock."""
 
-    def __init__(self, server: Installed, acquire: str, interval: float) -> None:
+    def __init__(self, server: Installed, acquire: str, ttl_ms: int, interval: float) -> None:
         super().__init__(daemon=True)
-        self.server, self.acquire, self.interval = server, acquire, interval
+        self.server, self.acquire, self.ttl_ms, self.interval = server, acquire, ttl_ms, interval
         self.sets: list[float] = []
         self.grants: list[float] = []
         self.is_over = threading.Event()
@@ -57,7 +61,8 @@ class Probe(threading.Thread):
         while not self.is_over.wait(self.interval):
             with contextlib.suppress(OSError), contextlib.closing(self.server.connect()) as client:
                 while not self.is_over.wait(self.interval):
-                    client.send(["SET {k} v", f"{self.acquire} {{k}}{uuid.uuid4()} probe 1000"])
+                    acquire = f"{self.acquire} {{k}}{uuid.uuid4()} probe {self.ttl_ms}"
+                    client.send(["SET {k} v", acquire])
                     for times in (self.sets, self.grants):
                         with contextlib.suppress(ReplyError):
                             if client.read():
@@ -70,12 +75,13 @@ def longest_gap(series: list[list[float]]) -> float:
 
 def measure(deployment: Deployment, event: Callable[[], None], interval: float) -> Outage:
     acquire = "LOCK.QACQUIRE" if isinstance(deployment, Quorum) else "LOCK.ACQUIRE"
-    probes = [Probe(server, acquire, interval) for server in deployment.servers]
+    ttl_ms = min(TTL_MS, deployment.max_ttl_ms)
+    probes = [Probe(server, acquire, ttl_ms, interval) for server in deployment.servers]
 
     def wait_for_grants() -> None:
         # More than one, since a reply from before the event can still be on its way.
         wanted = sum(len(probe.grants) for probe in probes) + 10
-        wait_until("grants", lambda: sum(len(probe.grants) for probe in probes) >= wanted)
+        wait_until("grants", lambda: sum(len(probe.grants) for probe in probes) >= wanted, 180)
 
     with contextlib.ExitStack() as stack:
         for probe in probes:
@@ -93,6 +99,11 @@ def measure(deployment: Deployment, event: Callable[[], None], interval: float) 
     )
 
 
+def at_level[D: Deployment](level: str, layout: type[D]) -> type[D]:
+    changes = {"is_protected": False, "replicas": 1} if level == "defaults" else {}
+    return type(layout.__name__, (layout,), changes)
+
+
 def hooked_restart(deployment: Replicated, program: Path) -> None:
     """Restarts the primary as systemd does with the stop hook."""
     primary = deployment.primary()
@@ -102,18 +113,22 @@ def hooked_restart(deployment: Replicated, program: Path) -> None:
 
 
 def planned(
-    layout: type[Replicated], steps: Callable[[Replicated, Path], None], flavour: str, program: Path
+    level: str,
+    layout: type[Replicated],
+    steps: Callable[[Replicated, Path], None],
+    flavour: str,
+    program: Path,
 ) -> float:
     """Prints a row for a planned change of the primary, and returns the longest delay."""
     outages = []
-    with temporary(layout, flavour, timeout_s=sized(5, 30)) as deployment:
+    with temporary(at_level(level, layout), flavour, timeout_s=sized(5, 30)) as deployment:
         for _ in range(ROUNDS):
             deployment.wait_for_replicas()
             runbook.await_supervisors(deployment)
             event = partial(steps, deployment, program)
             outages.append(measure(deployment, event, interval=0.005))
     cells = (f"{median(times):.2f} ({max(times):.2f})" for times in zip(*outages, strict=True))
-    print_row(flavour, f"{layout.__name__}, {steps.__name__}", *cells)
+    print_row(flavour, f"{level}, {layout.__name__}, {steps.__name__}", *cells)
     return max(outage.delay for outage in outages)
 
 
@@ -135,17 +150,29 @@ def bare_failover(deployment: Monitored) -> None:
     wait_until("Sentinel demotes the old primary", is_demoted)
 
 
-def unplanned(
-    flavour: str, layout: type[Deployment], event: Callable[[Any], None], max_ttl_ms: int = 60000
-) -> None:
-    with temporary(layout, flavour, max_ttl_ms=max_ttl_ms) as deployment:
-        outage = measure(deployment, partial(event, deployment), interval=0.05)
-    name = f"{layout.__name__}, {event.__name__}, max-ttl {max_ttl_ms}"
+class Case(NamedTuple):
+    layout: type[Deployment]
+    event: Callable[[Any], None]
+    timeout_s: int = 5
+    max_ttl_ms: int = 60000
+    levels: tuple[str, ...] = LEVELS
+
+
+def unplanned(flavour: str, level: str, case: Case) -> None:
+    layout = at_level(level, case.layout)
+    limits = {"timeout_s": case.timeout_s, "max_ttl_ms": case.max_ttl_ms}
+    with temporary(layout, flavour, **limits) as deployment:
+        for server in deployment.servers if level == "strict" else []:
+            # As `redis-lock setup` does, whatever the timeout.
+            server.call("CONFIG", "SET", "min-replicas-max-lag", 2)
+        outage = measure(deployment, partial(case.event, deployment), interval=0.05)
+    name = f"{level}, {layout.__name__}, {case.event.__name__}, {case.timeout_s} s"
+    name += f", max-ttl {case.max_ttl_ms}" * (level == "strict")
     print_row(flavour, name, f"{outage.sets:.1f}", f"{outage.grants:.1f}")
 
 
 def print_row(server: str, event: str, *cells: str) -> None:
-    print(f"{server:14}{event:42}" + "".join(f"{cell:>17}" for cell in cells), flush=True)
+    print(f"{server:14}{event:56}" + "".join(f"{cell:>17}" for cell in cells), flush=True)
 
 
 def main(servers: list[str]) -> None:
@@ -161,21 +188,25 @@ def main(servers: list[str]) -> None:
         (Sharded, hooked_restart),
     ]
     delays = [
-        planned(layout, steps, server, program)
+        planned(level, layout, steps, server, program)
         for server in servers
         for layout, steps in sized(changes, changes[:1])
+        for level in LEVELS
     ]
-    cases: list[tuple[Any, ...]] = [
-        (DurableSingle, crash),
-        (Single, crash),
-        (Monitored, crash),
-        (Monitored, crash, 10000),
-        (Monitored, bare_failover),
-        (Sharded, crash),
-        (Quorum, crash),
+    cases = [
+        Case(DurableSingle, crash),
+        Case(Single, crash),
+        Case(Monitored, crash),
+        Case(Monitored, crash, timeout_s=30),
+        Case(Monitored, crash, max_ttl_ms=10000, levels=("strict",)),
+        Case(Monitored, bare_failover),
+        Case(Sharded, crash),
+        Case(Sharded, crash, timeout_s=15),
+        Case(Quorum, crash, levels=("strict",)),
     ]
+    runs = [(level, case) for case in sized(cases, cases[:1]) for level in case.levels]
     # These wait out quiet times, so they run side by side.
-    with ThreadPoolExecutor(len(cases)) as pool:
-        list(pool.map(lambda case: unplanned(servers[0], *case), sized(cases, cases[:1])))
+    with ThreadPoolExecutor(len(runs)) as pool:
+        list(pool.map(lambda run: unplanned(servers[0], *run), runs))
     if not SMOKE and max(delays) > MAX_DELAY_S:
         raise RuntimeError(f"a first grant came {max(delays):.2f} s after the first SET")
