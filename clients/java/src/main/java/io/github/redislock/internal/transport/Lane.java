@@ -74,13 +74,13 @@ final class Lane {
     }
 
     /**
-     * Makes the current thread a sender, which must call {@link #sendDirect} next. With two
-     * requests in flight, further ones go through the queue and share pipelines. Queueing the
-     * second one would cost two thread switches for a pipeline of one request.
+     * Makes the current thread a sender, which must call {@link #sendDirect} next. With three
+     * requests in flight, further ones go through the queue and share pipelines. Queueing an
+     * earlier one would cost two thread switches for a pipeline of one request.
      */
     synchronized boolean reserveIfQuiet(Attempt attempt) {
         // The worker that has delivered the last reply may not have retired yet.
-        if (inFlight > 1 || canSend() || senders == maxSenders || !attempt.markSent()) {
+        if (inFlight > 2 || canSend() || senders == maxSenders || !attempt.markSent()) {
             return false;
         }
         senders++;

@@ -19,7 +19,8 @@ class LaneTest {
     private final Lane lane = new Lane(new UnusedServer(), false, Scheduler.SYSTEM);
 
     @Test
-    void twoCallersSendTheirOwnRequestsButNotAThird() {
+    void threeCallersSendTheirOwnRequestsButNotAFourth() {
+        assertTrue(lane.reserveIfQuiet(release()));
         assertTrue(lane.reserveIfQuiet(release()));
         assertTrue(lane.reserveIfQuiet(release()));
         assertFalse(lane.reserveIfQuiet(release()));
