@@ -121,8 +121,9 @@ def planned(
 ) -> float:
     """Prints a row for a planned change of the primary, and returns the longest delay."""
     outages = []
-    with temporary(at_level(level, layout), flavour, timeout_s=sized(5, 30)) as deployment:
-        for _ in range(ROUNDS):
+    for _ in range(ROUNDS):
+        # A new one each time, since a cluster does not replace the same primary twice in a row.
+        with temporary(at_level(level, layout), flavour, timeout_s=sized(5, 30)) as deployment:
             deployment.wait_for_replicas()
             runbook.await_supervisors(deployment)
             event = partial(steps, deployment, program)
