@@ -1,8 +1,8 @@
 """For how long no lock is granted after a planned failover or a crash, beside a plain SET.
 
 A probe on each server sends both over and over, so the figures leave out the time that a client
-takes to find the new primary. Each event runs with the defaults and one replica, and with the strict
-settings of docs/operate/failures.md and two.
+takes to find the new primary. Each event runs with the defaults and one replica, and with the
+strict settings of docs/operate/failures.md and two.
 """
 
 import contextlib
