@@ -270,6 +270,8 @@ on_every_server! {
         nobody_waits(&server);
         assert_eq!(server.snapshot(), keys);
         assert_eq!(server.call("REPLICAOF NO ONE"), "OK");
+        // With `--mode replicas` it has had replicated data, so its promotion pauses locking.
+        assert_eq!(server.call("LOCK.QUIET END"), "OK");
         let mut client = waiter(&server, "d");
         assert_eq!(server.call("LOCK.RELEASE k a"), 1);
         granted(&server, &mut client, "d");
