@@ -170,6 +170,11 @@ class Driver:
     def thaw(self):
         self.process.send_signal(signal.SIGCONT)
 
+    def end_input(self, timeout):
+        """Returns the driver's exit status."""
+        self.process.stdin.close()
+        return self.process.wait(timeout)
+
     def kill(self):
         self.process.kill()
         self.process.wait()

@@ -15,6 +15,7 @@ from installs import install, ways_to_install
 from scenarios import SCENARIOS, Load, Reach
 from scenarios.steps import SEED
 from testkit.repeats import Failure, Raised, repeat_once
+from training import train
 from trial import Trial
 from versions import NEWEST, Extent, Target, all_targets
 
@@ -234,6 +235,8 @@ def main():
             # The gate's tests have no network.
             script += f"\n{version.prepare_tests}"
         report.check(f"{version}  build", version.run, script)
+        if options.long and version.training:
+            report.check(f"{version}  training", train, version)
 
     def test_and_install(version):
         if "tests" not in options.skip:

@@ -35,6 +35,8 @@ class Version:
     needs: str | None
     build: str
     driver: str
+    # Unless empty, a driver that saves what makes the later ones start sooner.
+    training: str
     # Downloads and compiles what `tests` need, so that they can run without a network.
     prepare_tests: str
     tests: list[str]
@@ -128,6 +130,7 @@ def read_versions(path: Path) -> list[Version]:
             needs=row.get("needs"),
             build=row.get("build", package["build"]),
             driver=row.get("driver", package["driver"]),
+            training=package.get("training", ""),
             prepare_tests=row.get(
                 "prepare_tests", package.get("prepare_tests", "") if name == NEWEST else ""
             ),
