@@ -18,7 +18,7 @@ from testkit import MODULE, ReplyError, wait_until
 
 
 class Packaged(Hosted):
-    """Has Redis' default snapshots, and no module until `install`."""
+    """Has Redis' default snapshots, and no module until `redis-lock setup`."""
 
     def __init__(self, network, host, home, options):
         super().__init__(network, host, home, {**options, "save": [3600, 1]}, modules=())
@@ -27,18 +27,19 @@ class Packaged(Hosted):
     def file(self):
         return self.home / "redis.conf"
 
+    @property
+    def module(self):
+        return self.home / MODULE.name
+
     def _arguments(self):
         if not self.file.exists():
             self.file.write_text(" ".join(map(str, super()._arguments())).replace("--", "\n"))
         return [self.file]
 
     def install(self, module):
-        """Takes effect at the next start."""
-        installed = self.home / MODULE.name
-        installed.unlink(missing_ok=True)
-        shutil.copy(module, installed)
-        if "loadmodule" not in (text := self.file.read_text()):
-            self.file.write_text(f"{text}\nloadmodule {installed}\n")
+        """Replaces the file as a package does, so that a running server keeps the old one."""
+        self.module.unlink(missing_ok=True)
+        shutil.copy(module, self.module)
 
 
 class WatchedPair(Monitored):
@@ -89,27 +90,30 @@ class Operator:
         command += ["--url", f"redis://{server.ip}:{PORT}"]
         subprocess.run(command, env={**os.environ, **login}, check=True)
 
-    def restart(self, server, while_stopped=lambda: None):
+    def restart(self, server):
         server.process.terminate()
         server.process.wait(PATIENCE_S)
-        while_stopped()
         server.start_again()
         self.settle()
+
+    def restart_with(self, server, module):
+        is_first = not server.module.exists()
+        server.install(module)
+        if is_first:
+            options = ["--best-effort", "--yes", "--module", server.module]
+            self.redis_lock(server, "setup", *options, server.file)
+        self.restart(server)
 
     def install(self, module):
         """Installs, upgrades or rolls back: first the replica, and after a failover the primary."""
         for shard in self.layout.shards:
             primary, replica = self.roles(shard)
-            is_first = "lock_version" not in primary.info("everything")
-            self.restart(replica, lambda server=replica: server.install(module))
+            self.restart_with(replica, module)
             self.outwait_votes(shard)
             self.await_end_of_pause(primary)
+            is_first = not primary.module.exists()
             self.redis_lock(primary, "failover", *["--no-rewrite"] * is_first)
-            if is_first and not self.is_cluster:
-                # The line that `redis-lock setup` adds.
-                with primary.file.open("a") as file:
-                    file.write(f"\nreplicaof {replica.ip} {PORT}\n")
-            self.restart(primary, lambda server=primary: server.install(module))
+            self.restart_with(primary, module)
 
     def reboot_each_host(self):
         for shard in self.layout.shards:
@@ -172,14 +176,17 @@ class Operator:
 
 
 class Writer:
-    """Writes to whichever server of the first shard accepts it, like a client with a stale view."""
+    """Writes to whichever server of each shard accepts it, like a client with a stale view."""
+
+    # A hash tag for each shard. The second and the third shard have only the slots 0 and 1.
+    TAGS = ("k", "06S", "Qi")
 
     def __init__(self, layout):
         self.layout = layout
 
-    def _write(self, key, is_over):
+    def _write(self, shard, key, is_over):
         acknowledged = set()
-        for number, server in enumerate(itertools.cycle(self.layout.servers)):
+        for number, server in enumerate(itertools.cycle(shard)):
             if is_over.wait(0.005):
                 return acknowledged
             with contextlib.suppress(OSError, ReplyError):
@@ -188,14 +195,16 @@ class Writer:
 
     @contextlib.contextmanager
     def losing_nothing(self, step):
-        key, is_over = f"{{k}}{step}", threading.Event()
-        with ThreadPoolExecutor(1) as thread:
-            writing = thread.submit(self._write, key, is_over)
+        shards, is_over = self.layout.shards, threading.Event()
+        keys = [f"{{{tag}}}{step}" for tag in self.TAGS[: len(shards)]]
+        with ThreadPoolExecutor(len(shards)) as threads:
+            writes = threads.map(self._write, shards, keys, itertools.repeat(is_over))
             try:
                 yield
             finally:
                 is_over.set()
-        acknowledged = writing.result()
-        lost = acknowledged.difference(map(int, self.layout.leader().call("SMEMBERS", key)))
-        print(f"{step} lost {len(lost)} of {len(acknowledged)} writes")
-        assert acknowledged and not lost, f"{step} lost the writes {sorted(lost)}"
+        for shard, key, acknowledged in zip(shards, keys, writes, strict=True):
+            primary = max(shard, key=self.layout.online_replicas)
+            lost = acknowledged.difference(map(int, primary.call("SMEMBERS", key)))
+            print(f"{step} lost {len(lost)} of {len(acknowledged)} writes on {primary}")
+            assert acknowledged and not lost, f"{step} lost the writes {sorted(lost)}"
