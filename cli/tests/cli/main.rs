@@ -11,6 +11,7 @@
 mod at_most;
 mod certificates;
 mod connecting;
+mod coordinated;
 mod discovery;
 mod doctor;
 mod environment;

@@ -88,6 +88,14 @@ impl Sentinels {
         }
     }
 
+    /// Makes the Sentinels send the command `to` in place of `from`.
+    pub fn rename_command(&self, from: &str, to: &str) {
+        for sentinel in &self.0 {
+            let set = format!("SENTINEL SET locks rename-command {from} {to}");
+            assert_eq!(sentinel.call(&set), "OK");
+        }
+    }
+
     /// Changes the Sentinels' internal periods with `SENTINEL DEBUG`.
     pub fn debug(&self, periods: &str) {
         for sentinel in &self.0 {

@@ -88,6 +88,10 @@ impl Sentinel {
         Ok(())
     }
 
+    pub(super) fn is_cancelled(&self) -> bool {
+        self.progress == Progress::Cancelled
+    }
+
     /// Adds to `peers` the Sentinels that the leader lists now, but that the initial checks missed. They may have voted
     /// for the leader, and then need a reset too.
     fn note_new_peers(&mut self) {
@@ -102,7 +106,7 @@ impl Sentinel {
 
     /// After a cancelled failover, waits until the Sentinels could replace a crashed primary again.
     pub(super) fn recover(&mut self, shard: &mut Shard, have_peers_voted: bool) -> Result<()> {
-        if self.progress != Progress::Cancelled {
+        if !self.is_cancelled() {
             return Ok(());
         }
         await_replica(&mut self.server, &self.service)?;

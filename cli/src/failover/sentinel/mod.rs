@@ -44,8 +44,18 @@ fn promote_coordinated(shard: &mut Shard, sentinel: &mut Sentinel) -> Result<Add
         }
         let cancelled = sentinel.cancel(shard);
         shard.note(cancelled);
+        // Sentinel pauses writes for `failover-timeout` before its `FAILOVER`, and neither an abort nor a reset ends that.
+        if sentinel.is_cancelled() && are_writes_paused(&mut shard.old) {
+            let resumed = shard.old.call_idempotent(("CLIENT", "UNPAUSE"));
+            shard.note(resumed);
+        }
     }
     outcome
+}
+
+fn are_writes_paused(server: &mut Server) -> bool {
+    let clients = server.call_idempotent(("INFO", "clients"));
+    clients.is_ok_and(|info| info_field(&info, "paused_actions") == Some("write"))
 }
 
 /// Ends the pause of writes that a coordinated failover can leave on an old primary without `lock.max-ttl`, where it
@@ -54,8 +64,7 @@ pub(super) fn release_clients(old: &mut Server) {
     if Quiet::of(old).is_ok_and(|quiet| quiet == Quiet::Fixed) {
         return;
     }
-    let clients = old.call_idempotent(("INFO", "clients"));
-    if clients.is_ok_and(|info| info_field(&info, "paused_actions") == Some("write")) {
+    if are_writes_paused(old) {
         let _ = old.call_idempotent(("CLIENT", "KILL", "TYPE", "normal"));
         if old.call_idempotent(("CLIENT", "UNPAUSE")).is_ok() {
             announce(format!("{} no longer blocks its clients", old.node));

@@ -1,5 +1,5 @@
-//! Checks the Sentinels, and chooses a failover method. The choice depends on Sentinel's version, and on the ACL
-//! permissions of the Sentinels' users and of our own user.
+//! Checks the Sentinels, and chooses a failover method. The choice depends on Sentinel's version, on its addresses of
+//! the replicas, and on the ACL permissions of the Sentinels' users and of our own user.
 
 use super::leader::Sentinel;
 use crate::deployment::rights::{
@@ -40,7 +40,8 @@ pub(in crate::failover) fn plan(
     let version = text_field(&hello, "version").filter(|_| is_valkey);
     let version = version.unwrap_or_default();
     let major = version.split('.').next().and_then(|text| text.parse().ok());
-    let can_coordinate = major >= Some(9_u32);
+    let can_coordinate = major >= Some(9_u32)
+        && !(sentinel.view()).is_ok_and(|view| has_unlisted_address(shard, &view));
 
     let mut needs = [PROMOTION, SUPERVISION].concat();
     // The Sentinel of Valkey 9.0.0 sends FAILOVER ABORT in every failover (valkey#2779), so its user needs permission
@@ -66,6 +67,19 @@ pub(in crate::failover) fn plan(
         None => {}
     }
     Ok(Method::Paused)
+}
+
+/// Whether Sentinel knows a replica by another address than the primary lists, as when it has resolved a host name. The
+/// primary compares the two as text, and would refuse Sentinel's `FAILOVER TO`.
+fn has_unlisted_address(shard: &Shard, view: &View) -> bool {
+    view.replicas.iter().any(|known| {
+        let address = known.address();
+        shard.replicas.iter().any(|replica| {
+            address != replica.address
+                && (known.run_id() == replica.info.field("run_id")
+                    || is_same(&address, &replica.address))
+        })
+    })
 }
 
 fn lack_for_pausing(old: &mut Server) -> Result<Option<Failure>> {
