@@ -374,8 +374,19 @@ def existing_service(product, checkout):
 
     client.call("LOCK.QUIET END")
     assert client.call("LOCK.ACQUIRE order alice 60000") > 0
-    lease_ends = client.call("PEXPIRETIME order")
+    volume = podman("volume", "inspect", "--format={{.Mountpoint}}", "shop_data")
+    journal = Path(volume, "redis-lock-6379.journal")
+    wait_until(
+        "the journal has the lock", lambda: journal.exists() and b"alice" in journal.read_bytes()
+    )
     kill(compose, "redis")
+    compose.up()
+    assert connect().call("LOCK.RENEW order alice 60000") == 1
+    lease_ends = connect().call("PEXPIRETIME order")
+
+    # The page's TTL limit must also cover a lock that the journal lacks.
+    kill(compose, "redis")
+    journal.unlink()
     compose.up()
     client = connect()
     assert client.call("GET data") == b"1"
