@@ -2,7 +2,7 @@
 
 from testkit import TlsServer, wait_until
 
-from .registry import Reach, scenario
+from .registry import Load, Reach, scenario
 from .steps import FOR_EVER_MS, GRACE_S, assert_cause, hold, occupy, warm_driver, within
 
 
@@ -52,8 +52,9 @@ def timeout_carries_the_last_failure(trial):
         assert_cause(request, "NOREPLICAS|good replicas")
 
 
-@scenario(reach=Reach.PACKAGES, unless="hides-cause")
+@scenario(reach=Reach.PACKAGES, unless="hides-cause", load=Load.URGENT)
 def unknown_certificate(trial):
+    """A cold JVM has to load its TLS code and finish a handshake within the wait."""
     server, stranger = trial.start(TlsServer), trial.start(TlsServer)
     assert_cause(first_failure(trial, server, 3000, tls_ca=stranger.tls_ca), "certifica|PKIX")
 
