@@ -1,8 +1,9 @@
 //! What reaches the file, and when.
 
-use super::{LONG, at, hold, keys, kill_and_start, list, new_store};
+use super::{LONG, STANDING, at, hold, keys, kill_and_start, list, new_store, start_from};
 use crate::image::PAGE;
 use crate::{Disk, Hold, Outlook, Sweep};
+use lock::failover::Standing;
 use std::sync::atomic::Ordering::SeqCst;
 
 #[test]
@@ -61,15 +62,34 @@ fn the_pause_is_the_longest_short_lease_of_the_last_minute() {
 }
 
 #[test]
-fn a_running_pause_and_replicas_outlast_a_clean_stop() {
+fn a_running_pause_and_the_standing_outlast_a_clean_stop() {
     let store = new_store();
     store.set_outlook(Outlook {
         unknown_leases_ms: 4_200,
-        replicas: 2,
+        standing: STANDING,
     });
     assert!(store.close(at(0)));
     let restart = kill_and_start(&store, at(0)).1;
-    assert_eq!((restart.pause_ms, restart.replicas), (5_000, 2));
+    assert_eq!((restart.pause_ms, restart.standing), (5_000, STANDING));
+}
+
+#[test]
+fn each_change_of_the_standing_is_synced() {
+    let store = new_store();
+    for term in [Some(0), None, Some(u64::MAX)] {
+        let standing = Standing { term, ..STANDING };
+        store.set_outlook(Outlook {
+            unknown_leases_ms: 0,
+            standing,
+        });
+        store.take_turn(at(0), true);
+        for seed in 0..8 {
+            let file = store
+                .disk()
+                .after_power_cut(&mut fastrand::Rng::with_seed(seed));
+            assert_eq!(start_from(file, at(0)).1.standing, standing);
+        }
+    }
 }
 
 #[test]
