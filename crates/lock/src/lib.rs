@@ -42,6 +42,7 @@ pub mod replays;
 pub mod rules;
 pub mod share;
 pub mod stats;
+pub mod sweep;
 pub mod time;
 pub mod unclaimed;
 pub mod users;

@@ -67,6 +67,20 @@ on_every_server! {
         assert_eq!(journal_field(&server, "holds"), 0);
     }
 
+    /// With `hz 1`, the cron alone would sweep 2,048 holds a second.
+    fn locks_that_end_without_a_release_do_not_pile_up(flavour) needs(own_config) {
+        for (ttl, mode) in [(1, ""), (1, "SHARED"), (SHORT, "")] {
+            let server = build(flavour).config("hz", "1").config("dynamic-hz", "no").start();
+            for batch in 0..40 {
+                let keys = || (0..500).map(|number| format!("k{batch}:{number}"));
+                server.raw().pipeline(keys().map(|key| format!("LOCK.ACQUIRE {key} alice {ttl} {mode}").trim_end().to_owned()));
+                server.call(format!("DEL {}", keys().collect::<Vec<_>>().join(" ")));
+                let holds = journal_field(&server, "holds");
+                assert!(holds <= 5_000, "{holds} holds of {ttl} ms {mode}");
+            }
+        }
+    }
+
     fn deleted_file_is_written_again(flavour) needs(own_config) {
         let server = build(flavour).start();
         let token = hold(&server, "precious");

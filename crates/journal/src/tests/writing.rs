@@ -100,32 +100,31 @@ fn the_file_shrinks_when_its_leases_have_expired() {
     }
     store.take_turn(at(0), true);
     assert!(store.disk().size() > Some(50 * PAGE));
-    store.sweep(&mut Sweep::default(), usize::MAX, at(1_001), |_| {});
+    store.sweep(&mut Sweep::default(), true, at(1_001), |_| true);
     store.take_turn(at(1_001), true);
     assert_eq!(store.disk().size(), Some(2 * PAGE));
     assert!(!kill_and_start(&store, at(1_001)).1.is_damaged);
 }
 
 #[test]
-fn a_sweep_checks_each_lease_in_bounded_steps() {
-    let (store, mut sweep, mut checked) = (new_store(), Sweep::default(), 0);
-    for token in 1..=10_u64 {
-        store.grant(
-            &hold(
-                &token.to_le_bytes(),
-                token,
-                if token > 4 { LONG } else { 1_000 },
-            ),
-            at(0),
-        );
+fn holds_that_end_without_a_release_do_not_pile_up_between_turns_of_the_cron() {
+    const LIVE: u64 = 2_000;
+    // A lease ends either by its deadline, or because a plain command has deleted its key.
+    for ttl in [LIVE.cast_signed(), 60_000] {
+        let (store, mut sweep) = (new_store(), Sweep::default());
+        for token in 1..=10 * LIVE {
+            let now = token.cast_signed();
+            store.grant(&hold(&token.to_le_bytes(), token, now + ttl), at(now));
+            while store.is_sweep_due() {
+                store.sweep(&mut sweep, false, at(now), |hold| {
+                    let is_held = hold.record.token.get() + LIVE >= token;
+                    store.correct(hold, is_held.then_some(hold), at(now));
+                    is_held
+                });
+            }
+            assert!((token.min(LIVE)..=2 * LIVE).contains(&(store.status().holds as u64)));
+        }
     }
-    for _ in 0..5 {
-        store.sweep(&mut sweep, 2, at(0), |hold| {
-            checked += 1;
-            store.correct(hold, None, at(0));
-        });
-    }
-    assert_eq!((checked, store.status().holds), (10, 0));
 }
 
 #[test]
