@@ -44,7 +44,7 @@ pub struct Stats {
     pub watchdog_renewals: u64,
     /// `LOCK.GUARD` calls whose token held the lock.
     pub passed_guards: u64,
-    /// `LOCK.GUARD` calls refused with `NOTHELD`.
+    /// `LOCK.GUARD` calls refused with `NOTHELD` or `RESTARTED`.
     pub stale_guards: u64,
     /// Locks that this server, as a quorum node, granted to coordinators.
     pub votes: u64,

@@ -544,7 +544,7 @@ impl<'a> Driver<'a> {
                     ..
                 }
             );
-            if !(is_guard && code == "NOTHELD") {
+            if !(is_guard && matches!(code, "NOTHELD" | "RESTARTED")) {
                 self.take_error(index, pending, returned, &reply);
                 return;
             }

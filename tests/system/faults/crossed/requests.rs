@@ -218,7 +218,9 @@ impl<'a> Requests<'a> {
         let (sent, reply) = self.call(&request);
         let outcome = match reply {
             Some(Reply::Int(value)) => Outcome::Value(value),
-            Some(reply) if reply.error_code() == Some("NOTHELD") => Outcome::Answer(0),
+            Some(reply) if matches!(reply.error_code(), Some("NOTHELD" | "RESTARTED")) => {
+                Outcome::Answer(0)
+            }
             reply => self.failure(&request, reply.as_ref()),
         };
         self.record(key, Kind::Increment, sent, outcome)
