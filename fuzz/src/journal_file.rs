@@ -15,6 +15,10 @@ impl Disk for Memory {
         Some(self.0.borrow().len())
     }
 
+    fn read(&self, bytes: &mut [u8]) -> io::Result<()> {
+        io::Read::read_exact(&mut self.0.borrow().as_slice(), bytes)
+    }
+
     fn create(&self) -> io::Result<()> {
         unreachable!("the file exists")
     }

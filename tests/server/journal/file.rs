@@ -89,6 +89,16 @@ on_every_server! {
         assert!(renews(&crash(server), "precious", "alice", token));
     }
 
+    fn emptied_file_is_written_again_although_a_renewal_gave_it_its_length_back(flavour) needs(own_config) {
+        let server = build(flavour).start();
+        let token = hold(&server, "k");
+        fs::write(journal_of(&server), "").unwrap();
+        assert!(renews(&server, "k", "alice", token));
+        wait_in_file(&server, "lkj2");
+        wait_in_file(&server, "alice");
+        assert!(renews(&crash(server), "k", "alice", token));
+    }
+
     fn switching_it_off_deletes_the_file_and_the_doctors_advice_switches_it_on(flavour) needs(own_config) {
         let server = build(flavour).start();
         hold(&server, "before");

@@ -58,6 +58,10 @@ impl Disk for FakeDisk {
         self.cached().as_ref().map(Vec::len)
     }
 
+    fn read(&self, bytes: &mut [u8]) -> io::Result<()> {
+        io::Read::read_exact(&mut self.cached().as_deref().unwrap_or_default(), bytes)
+    }
+
     fn create(&self) -> io::Result<()> {
         self.begin()?;
         assert_eq!(self.cached().replace(Vec::new()), None);

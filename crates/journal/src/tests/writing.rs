@@ -207,8 +207,8 @@ fn a_failure_is_reported_until_everything_is_written() {
 }
 
 #[test]
-fn a_deleted_or_emptied_file_is_written_again() {
-    for left in [None, Some(Vec::new())] {
+fn a_deleted_or_emptied_file_is_written_again_even_if_it_has_its_length_back() {
+    for left in [None, Some(Vec::new()), Some(vec![0; 2 * PAGE])] {
         let store = new_store();
         store.grant(&hold(b"a", 1, LONG), at(0));
         *store.disk().cached() = left;
