@@ -1,10 +1,9 @@
 //! The module's state for the journal, and the life of its writer.
 
 use super::file::JournalFile;
-use crate::clock::wall_clock;
 use journal::{Disk, Outlook, Restart, Store, Sweep, Table};
-use lock::time::MonotonicMillis;
-use module_api::{Context, Thread};
+use lock::time::{MonotonicMillis, UnixMicros};
+use module_api::{Context, Thread, system_clock};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::rc::Rc;
@@ -40,7 +39,11 @@ impl Running {
             holds.set_error(error);
         }
         let shared = Arc::clone(&holds);
-        let writer = Thread::start(move || shared.run_writer(|| wall_clock().as_millis()))?;
+        let begin_turn = || {
+            Thread::park_if_crashing();
+            UnixMicros(system_clock()).as_millis()
+        };
+        let writer = Thread::start(move || shared.run_writer(begin_turn))?;
         Ok(Self {
             holds,
             writer: Some(writer),

@@ -5,6 +5,7 @@ use super::context::Context;
 use super::module::Module;
 use super::panic::guard;
 use super::state::with_state;
+use super::thread::Thread;
 use redis_module::raw;
 use std::ffi::{CStr, CString, c_int};
 use std::ptr;
@@ -32,7 +33,7 @@ unsafe extern "C" fn on_info<M: Module>(
 ) {
     // A crash report can run on any thread at any point, so the module's state is not safe to read.
     if for_crash_report != 0 {
-        return;
+        return Thread::park_all();
     }
     guard(|| {
         with_state::<M, _>(|shared| {
