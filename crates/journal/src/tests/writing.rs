@@ -1,8 +1,9 @@
 //! What reaches the file, and when.
 
-use super::{LONG, at, hold, keys, kill_and_start, list, new_store};
+use super::{LONG, STANDING, at, hold, keys, kill_and_start, list, new_store, start_from};
 use crate::image::PAGE;
 use crate::{Disk, Hold, Outlook, Sweep};
+use lock::failover::Standing;
 use std::sync::atomic::Ordering::SeqCst;
 
 #[test]
@@ -61,15 +62,34 @@ fn the_pause_is_the_longest_short_lease_of_the_last_minute() {
 }
 
 #[test]
-fn a_running_pause_and_replicas_outlast_a_clean_stop() {
+fn a_running_pause_and_the_standing_outlast_a_clean_stop() {
     let store = new_store();
     store.set_outlook(Outlook {
         unknown_leases_ms: 4_200,
-        replicas: 2,
+        standing: STANDING,
     });
     assert!(store.close(at(0)));
     let restart = kill_and_start(&store, at(0)).1;
-    assert_eq!((restart.pause_ms, restart.replicas), (5_000, 2));
+    assert_eq!((restart.pause_ms, restart.standing), (5_000, STANDING));
+}
+
+#[test]
+fn each_change_of_the_standing_is_synced() {
+    let store = new_store();
+    for term in [Some(0), None, Some(u64::MAX)] {
+        let standing = Standing { term, ..STANDING };
+        store.set_outlook(Outlook {
+            unknown_leases_ms: 0,
+            standing,
+        });
+        store.take_turn(at(0), true);
+        for seed in 0..8 {
+            let file = store
+                .disk()
+                .after_power_cut(&mut fastrand::Rng::with_seed(seed));
+            assert_eq!(start_from(file, at(0)).1.standing, standing);
+        }
+    }
 }
 
 #[test]
@@ -80,32 +100,31 @@ fn the_file_shrinks_when_its_leases_have_expired() {
     }
     store.take_turn(at(0), true);
     assert!(store.disk().size() > Some(50 * PAGE));
-    store.sweep(&mut Sweep::default(), usize::MAX, at(1_001), |_| {});
+    store.sweep(&mut Sweep::default(), true, at(1_001), |_| true);
     store.take_turn(at(1_001), true);
     assert_eq!(store.disk().size(), Some(2 * PAGE));
     assert!(!kill_and_start(&store, at(1_001)).1.is_damaged);
 }
 
 #[test]
-fn a_sweep_checks_each_lease_in_bounded_steps() {
-    let (store, mut sweep, mut checked) = (new_store(), Sweep::default(), 0);
-    for token in 1..=10_u64 {
-        store.grant(
-            &hold(
-                &token.to_le_bytes(),
-                token,
-                if token > 4 { LONG } else { 1_000 },
-            ),
-            at(0),
-        );
+fn holds_that_end_without_a_release_do_not_pile_up_between_turns_of_the_cron() {
+    const LIVE: u64 = 2_000;
+    // A lease ends either by its deadline, or because a plain command has deleted its key.
+    for ttl in [LIVE.cast_signed(), 60_000] {
+        let (store, mut sweep) = (new_store(), Sweep::default());
+        for token in 1..=10 * LIVE {
+            let now = token.cast_signed();
+            store.grant(&hold(&token.to_le_bytes(), token, now + ttl), at(now));
+            while store.is_sweep_due() {
+                store.sweep(&mut sweep, false, at(now), |hold| {
+                    let is_held = hold.record.token.get() + LIVE >= token;
+                    store.correct(hold, is_held.then_some(hold), at(now));
+                    is_held
+                });
+            }
+            assert!((token.min(LIVE)..=2 * LIVE).contains(&(store.status().holds as u64)));
+        }
     }
-    for _ in 0..5 {
-        store.sweep(&mut sweep, 2, at(0), |hold| {
-            checked += 1;
-            store.correct(hold, None, at(0));
-        });
-    }
-    assert_eq!((checked, store.status().holds), (10, 0));
 }
 
 #[test]
@@ -188,8 +207,8 @@ fn a_failure_is_reported_until_everything_is_written() {
 }
 
 #[test]
-fn a_deleted_or_emptied_file_is_written_again() {
-    for left in [None, Some(Vec::new())] {
+fn a_deleted_or_emptied_file_is_written_again_even_if_it_has_its_length_back() {
+    for left in [None, Some(Vec::new()), Some(vec![0; 2 * PAGE])] {
         let store = new_store();
         store.grant(&hold(b"a", 1, LONG), at(0));
         *store.disk().cached() = left;
