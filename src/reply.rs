@@ -1,9 +1,9 @@
 //! Replies that several lock commands share.
 
-use lock::fence::Token;
 use lock::permits::Permits;
 use lock::record::Owner;
 use lock::rules::ReleaseOrRenewResult;
+use lock::token::Token;
 use module_api::Reply;
 
 /// The reply to a `QUEUE` request that is still waiting.

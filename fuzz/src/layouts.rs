@@ -1,6 +1,6 @@
 //! Fuzzes the parsers of stored locks: strings, hashes and sorted sets. Any client can write arbitrary data to these.
 
-use lock::fence::Token;
+use lock::token::Token;
 use lock::lease::Deadline;
 use lock::record::{MAX_HOLDS, Owner, Record, RequestId};
 use lock::rules::{

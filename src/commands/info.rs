@@ -7,10 +7,10 @@ use crate::keys::{HoldersSummary, summarize_holders, summarize_holders_with_toke
 use crate::locks::Locks;
 use crate::reply;
 use arguments::{Options, Word, required};
-use lock::fence::Token;
 use lock::lease::Deadline;
 use lock::name::Lock;
 use lock::time::UnixMillis;
+use lock::token::Token;
 use module_api::{ArgKind, ArgSpec, Args, Command, Context, KeySpec, KeyUse, OpenKey, Reply, Spec};
 
 /// Shows who holds a lock.

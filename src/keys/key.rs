@@ -3,13 +3,13 @@
 //! Shared locks are sorted sets, which [`super::share_set`] handles.
 
 use super::share_set::{self, is_share_set};
-use lock::fence::Token;
 use lock::lease::Deadline;
 use lock::permits::Permits;
 use lock::record::{MAX_OWNER_LEN, Owner, Record, RequestId};
 use lock::refusal::Refusal;
 use lock::rules::{ExclusiveHold, GrantWrite, Layout, LockState, RecordWrite, Requester};
 use lock::time::UnixMillis;
+use lock::token::Token;
 use module_api::{Key, KeyView, Kind, OpenKey};
 
 /// One holder of a lock, as `LOCK.INFO` shows it.

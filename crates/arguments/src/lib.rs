@@ -17,11 +17,11 @@ mod error;
 
 pub use error::{Error, Printable};
 use lock::engine::{Timeout, Wait};
-use lock::fence::Token;
 use lock::lease::{MAX_TTL_MS, Ttl};
 use lock::permits::Permits;
 use lock::record::{MAX_OWNER_LEN, MAX_REQUEST_LEN, Owner, RequestId};
 use lock::rules::Mode;
+use lock::token::Token;
 use std::collections::HashSet;
 use std::num::{NonZeroU32, NonZeroU64};
 use uuid::Uuid;

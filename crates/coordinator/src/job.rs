@@ -1,8 +1,8 @@
 //! Client requests and their results.
 
 use lock::engine::Timeout;
-use lock::fence::Token;
 use lock::lease::Ttl;
+use lock::token::Token;
 use quorum::attempt::Attempt;
 use quorum::info::NodeInfo;
 use quorum::reasons::NodeFailure;

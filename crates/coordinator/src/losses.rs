@@ -63,7 +63,7 @@ impl Losses {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lock::fence::Token;
+    use lock::token::Token;
 
     fn release(losses: &mut Losses, token: usize, outcome: Outcome) {
         let token = Token::new(token as u64);

@@ -3,8 +3,8 @@
 use super::clients::Message;
 use super::error::Error;
 use super::job::Finished;
-use lock::fence::Token;
 use lock::rules;
+use lock::token::Token;
 use module_api::Reply;
 use quorum::health::spare;
 use quorum::info::{NodeInfo, State, state};

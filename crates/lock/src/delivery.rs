@@ -4,10 +4,10 @@
 //! can get the lock. A grant to a `QUEUE` request is kept for a while instead, since its client may reconnect and
 //! retry.
 
-use super::fence::Token;
 use super::name::{LockName, LockNames};
 use super::record::{OwnerBuf, RequestId, RequestIdBuf};
 use super::refusal::Refusal;
+use super::token::Token;
 use super::unclaimed::QueueRank;
 use std::cell::Cell;
 use std::rc::Rc;

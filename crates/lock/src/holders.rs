@@ -3,10 +3,10 @@
 //! Unless an owner has several requests waiting, it can close a deadlock cycle with other owners only if it holds a
 //! contended lock. Few owners do, so this index lets most requests skip the search.
 
-use super::fence::Token;
 use super::name::LockName;
 use super::record::{Owner, OwnerBuf};
 use super::rules::LockState;
+use super::token::Token;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The cached holder of one lock.

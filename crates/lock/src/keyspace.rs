@@ -1,12 +1,12 @@
 //! The engine's interface to storage, implemented over the server's keys and, for tests, over a map.
 
-use super::fence::Token;
 use super::lease::Deadline;
 use super::name::Lock;
 use super::record::{Owner, OwnerBuf, RequestId};
 use super::refusal::Refusal;
 use super::rules::{GrantWrite, LockState, RecordWrite, Requester};
 use super::time::UnixMillis;
+use super::token::Token;
 use super::watchdog::ClientId;
 
 /// An event on a lock, published as a keyspace notification.

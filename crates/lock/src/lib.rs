@@ -5,7 +5,7 @@
 //! same code as the server module.
 //!
 //! An acquire first runs any pending hand-over, and checks in [`replays`] whether it is a retry. It then reads the
-//! [`LockState`](rules::LockState), and the [`rules`] decide. A grant takes a token from the [`fence`], and is stored
+//! [`LockState`](rules::LockState), and the [`rules`] decide. A grant takes a [`token`], and is stored
 //! as a [`record`] or a [`share`]. Otherwise the request may join the lock's [`queue`], until a release or an expiry
 //! hands the lock over. [`quiet`] and [`failover`] pause grants while the server may not know every lock.
 //!
@@ -22,7 +22,6 @@ mod deadlock;
 pub mod delivery;
 pub mod engine;
 pub mod failover;
-pub mod fence;
 pub mod holders;
 pub mod keyspace;
 pub mod lease;
@@ -44,6 +43,7 @@ pub mod share;
 pub mod stats;
 pub mod sweep;
 pub mod time;
+pub mod token;
 pub mod unclaimed;
 pub mod users;
 pub mod wakeup;

@@ -1,6 +1,5 @@
 //! Locks in a map: a [`Keyspace`] without a server, for models and fuzzers.
 
-use super::fence::Token;
 use super::keyspace::{Keyspace, LockEvent};
 use super::lease::Deadline;
 use super::name::Lock;
@@ -11,6 +10,7 @@ use super::rules::{
     ExclusiveHold, GrantWrite, LockState, RecordWrite, Requester, Share, SharedLockView,
 };
 use super::time::UnixMillis;
+use super::token::Token;
 use super::watchdog::ClientId;
 use std::collections::BTreeMap;
 

@@ -13,7 +13,7 @@
 //! `lk1` is the version of this layout. A string in any other format is treated as a lock that other software wrote,
 //! with the whole value as its owner.
 
-use super::fence::Token;
+use super::token::Token;
 use smallvec::SmallVec;
 use std::rc::Rc;
 

@@ -11,11 +11,11 @@
 //! A lease that is shorter than the keep time can expire before the client retries. The waiter's [`QueueRank`] is
 //! therefore kept here until the keep time ends, so that the retry gets its queue position back.
 
-use crate::fence::Token;
 use crate::lease::Deadline;
 use crate::name::Lock;
 use crate::record::{Owner, RequestId};
 use crate::time::MonotonicMillis;
+use crate::token::Token;
 use foldhash::quality::RandomState;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::BuildHasher;

@@ -5,8 +5,8 @@
 //! wrong clock would harm the clients of other coordinators.
 
 use crate::round::Nodes;
-use lock::fence::Token;
 use lock::time::{MonotonicMicros, UnixMicros};
+use lock::token::Token;
 
 /// How far a proposed token may be ahead of the clock, in microseconds. Within this limit, each proposal exceeds the
 /// previous one. A larger gap means that the clock was set back, so proposals restart from the clock. The nodes still

@@ -1,7 +1,7 @@
 //! Combines the nodes' views of a lock into the quorum's view, for `LOCK.QINFO`.
 
 use super::round::Nodes;
-use lock::fence::Token;
+use lock::token::Token;
 use std::time::Duration;
 
 /// One node's view of a lock, or the reason why it could not be read.

@@ -8,7 +8,6 @@ use crate::locks::Locks;
 use crate::quiet::{admit_quorum_request, check_quorum_ttl};
 use crate::reply;
 use lock::engine::observe_stored_token;
-use lock::fence::{Token, TokenGenerator};
 use lock::keyspace::{Keyspace, LockEvent};
 use lock::lease::{Deadline, Ttl};
 use lock::name::Lock;
@@ -16,6 +15,7 @@ use lock::record::{Owner, RequestIdBuf};
 use lock::refusal::Refusal;
 use lock::rules::{LockState, Requester, StateAfterRelease};
 use lock::time::Now;
+use lock::token::{Token, TokenGenerator};
 use module_api::{Arg, Context, Reply};
 use quorum::node::{Ballot, Found, Node, Place, Voted, Waiter};
 

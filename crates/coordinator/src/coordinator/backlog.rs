@@ -3,7 +3,7 @@
 
 use super::running::RoundId;
 use crate::job::Job;
-use lock::fence::Token;
+use lock::token::Token;
 use quorum::round::Message;
 use std::collections::{BTreeMap, HashMap};
 use std::mem;

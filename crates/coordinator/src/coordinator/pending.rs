@@ -2,8 +2,8 @@
 
 use super::running::RoundId;
 use crate::job::Job;
-use lock::fence::Token;
 use lock::time::MonotonicMicros;
+use lock::token::Token;
 use quorum::node::Waiter;
 use quorum::tie::Tie;
 use quorum::turn::Turn;

@@ -3,9 +3,9 @@
 use crate::job::{Job, Task};
 use crate::link::Sent;
 use crate::requests::{command_of, reply_to};
-use lock::fence::Token;
 use lock::lease::Ttl;
 use lock::time::MonotonicMillis;
+use lock::token::Token;
 use quorum::attempt::Attempt;
 use quorum::round::Message;
 use redis::Value;

@@ -1,7 +1,7 @@
 use super::{START, at, hold};
 use crate::{Hold, InKey, Restoration};
-use lock::fence::Token;
 use lock::lease::Deadline;
+use lock::token::Token;
 
 #[test]
 fn a_hold_replaces_only_an_earlier_one_and_is_flagged_unless_an_aof_has_it() {

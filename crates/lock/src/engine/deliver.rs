@@ -3,7 +3,6 @@
 use super::Engine;
 use crate::announcements;
 use crate::delivery::{DeliveryReceipt, Grant, UndeliveredHold, WaitResult};
-use crate::fence::Token;
 use crate::keyspace::Keyspace;
 use crate::lease::{Deadline, Ttl};
 use crate::name::Lock;
@@ -15,6 +14,7 @@ use crate::rules::{
     LockState, ReleaseDecision, RenewDecision, Requester, StateAfterRelease, release, renew,
 };
 use crate::time::{MonotonicMillis, Now};
+use crate::token::Token;
 use crate::unclaimed::{QueueRank, UnclaimedGrant};
 use crate::watchdog::Watch;
 use std::rc::Rc;

@@ -1,7 +1,6 @@
 //! Releasing locks.
 
 use super::{Engine, SLICE, check_key_types, observe_stored_token};
-use crate::fence::Token;
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::name::Lock;
 use crate::queue::Client;
@@ -10,6 +9,7 @@ use crate::refusal::Refusal;
 use crate::replays::{RecordedResult, RequestKey};
 use crate::rules::{self, ReleaseDecision, ReleaseOrRenewResult, Requester, StateAfterRelease};
 use crate::time::Now;
+use crate::token::Token;
 
 impl<C: Client> Engine<C> {
     /// Releases one of `owner`'s holds. If that frees the lock or a share, it is offered to the waiters.

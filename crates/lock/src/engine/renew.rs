@@ -1,7 +1,6 @@
 //! Renewing leases.
 
 use super::{Caller, Engine, RenewRequest, SLICE, check_key_types, observe_stored_token};
-use crate::fence::Token;
 use crate::keyspace::{Keyspace, LockEvent};
 use crate::lease::Deadline;
 use crate::name::Lock;
@@ -10,6 +9,7 @@ use crate::queue::Client;
 use crate::refusal::Refusal;
 use crate::rules::{self, ReleaseOrRenewResult, RenewDecision, Requester};
 use crate::time::Now;
+use crate::token::Token;
 
 impl<C: Client> Engine<C> {
     /// Resets the TTL of an owner's lease.

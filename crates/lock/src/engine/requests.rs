@@ -1,12 +1,12 @@
 //! The engine's request and result types.
 
-use crate::fence::Token;
 use crate::lease::Ttl;
 use crate::queue::Client;
 use crate::record::Owner;
 use crate::refusal::Refusal;
 use crate::rules::Acquire;
 use crate::time::MonotonicMillis;
+use crate::token::Token;
 use crate::watchdog::ClientId;
 use std::num::NonZeroU64;
 

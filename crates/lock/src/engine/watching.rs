@@ -147,7 +147,6 @@ impl<C: Client> Engine<C> {
 mod tests {
     use super::*;
     use crate::delivery::WaitResult;
-    use crate::fence::Token;
     use crate::lease::{Deadline, Ttl};
     use crate::memory::MemoryKeyspace;
     use crate::permits::Permits;
@@ -155,6 +154,7 @@ mod tests {
     use crate::record::Owner;
     use crate::rules::GrantWrite;
     use crate::time::{MonotonicMillis, UnixMicros};
+    use crate::token::Token;
     use crate::watchdog::ClientId;
 
     const TTL: u64 = 6_000;

@@ -5,7 +5,6 @@
 
 use crate::delivery::WaitResult;
 use crate::engine::{AcquireOutcome, Caller, Engine, RenewRequest, Request, Wait};
-use crate::fence::Token;
 use crate::keyspace::Keyspace;
 use crate::lease::{Deadline, Ttl};
 use crate::memory::{MemoryKeyspace, Value};
@@ -16,6 +15,7 @@ use crate::record::{Owner, RequestId};
 use crate::refusal::Refusal;
 use crate::rules::{Acquire, Mode, ReleaseOrRenewResult, Requester};
 use crate::time::{MonotonicMicros, Now, UnixMicros};
+use crate::token::Token;
 use crate::watchdog::ClientId;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;

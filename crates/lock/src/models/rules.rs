@@ -4,7 +4,6 @@
 //! The rules work on a key's bytes and deadline. The model keeps the holder as a struct. It does not predict the value
 //! of a new token, but checks that the token exceeds all earlier ones.
 
-use crate::fence::{Token, TokenGenerator};
 use crate::lease::{Deadline, Ttl};
 use crate::record::{Owner, RequestId};
 use crate::rules::{
@@ -12,6 +11,7 @@ use crate::rules::{
     ReleaseDecision, RenewDecision, StateAfterRelease, acquire, release, renew,
 };
 use crate::time::{UnixMicros, UnixMillis};
+use crate::token::{Token, TokenGenerator};
 use proptest::prelude::*;
 
 /// A key, as the server keeps it.
@@ -128,7 +128,7 @@ fn named(with_token: Option<bool>, token: Option<Token>) -> (Option<Token>, bool
 #[derive(Default)]
 struct Pair {
     keyspace: Keyspace,
-    fence: TokenGenerator,
+    generator: TokenGenerator,
     model: Option<Holder>,
     highest: u64,
     now: i64,
@@ -210,7 +210,7 @@ impl Pair {
             &asked,
             false,
             micros,
-            &mut self.fence,
+            &mut self.generator,
         );
         match &mut self.model {
             None => {

@@ -8,12 +8,12 @@ pub use histogram::{BOUNDS_MS, Histogram};
 pub use patterns::KeyPatterns;
 pub use slowlog::{Entry, Event, SlowLog};
 
-use crate::fence::Token;
 use crate::holders::CachedHolder;
 use crate::name::Lock;
 use crate::queue::{Obstacle, Waiter};
 use crate::record::{Owner, OwnerBuf};
 use crate::time::Now;
+use crate::token::Token;
 
 /// Records completed holds and waits.
 #[derive(Debug, Default)]

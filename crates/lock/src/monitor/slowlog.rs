@@ -3,10 +3,10 @@
 //! Each kind of event has its own ring buffer, because one long hold can cause thousands of long waits. In a single
 //! buffer, those waits would evict the entry for the hold that caused them.
 
-use crate::fence::Token;
 use crate::name::{Lock, LockName};
 use crate::record::OwnerBuf;
 use crate::time::{Now, UnixMillis};
+use crate::token::Token;
 use std::collections::{BTreeMap, VecDeque};
 use std::iter;
 

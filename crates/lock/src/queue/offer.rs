@@ -1,7 +1,6 @@
 //! Offering a lock to the head of its queue.
 
 use super::{Client, Ticket, WaitTable, Waiter};
-use crate::fence::{Token, TokenGenerator};
 use crate::holders::CachedHolder;
 use crate::name::{LockName, LockNames};
 use crate::quiet::MaxTtl;
@@ -11,6 +10,7 @@ use crate::rules::{
     lease_deadline,
 };
 use crate::time::Now;
+use crate::token::{Token, TokenGenerator};
 use crate::unclaimed::QueueRank;
 use smallvec::SmallVec;
 use std::fmt::Debug;
@@ -74,7 +74,7 @@ impl<C: Client> WaitTable<C> {
         is_released: bool,
         now: Now,
         max_ttl: MaxTtl,
-        fence: &mut TokenGenerator,
+        generator: &mut TokenGenerator,
     ) -> Result<Offer<C>, Refusal> {
         self.cancel_immediate_recheck(name);
         let Some(queue) = self.queue(name.as_lock()) else {
@@ -111,7 +111,7 @@ impl<C: Client> WaitTable<C> {
         let asked = head
             .waiter
             .as_acquire_with_grant_ttl(now.monotonic.as_millis(), max_ttl);
-        match acquire(state, &asked, false, now.wall, fence) {
+        match acquire(state, &asked, false, now.wall, generator) {
             AcquireDecision::Granted(token, write) => {
                 let passed = HandedLock {
                     name: name.clone(),
@@ -124,7 +124,7 @@ impl<C: Client> WaitTable<C> {
                     SmallVec::from_iter([passed]),
                     now,
                     max_ttl,
-                    fence,
+                    generator,
                 ))
             }
             AcquireDecision::NoTokenLeft => Err(Refusal::NoTokenLeft),
@@ -143,13 +143,13 @@ impl<C: Client> WaitTable<C> {
         ticket: Ticket,
         now: Now,
         max_ttl: MaxTtl,
-        fence: &mut TokenGenerator,
+        generator: &mut TokenGenerator,
     ) -> Result<Offer<C>, Refusal> {
         let Some(entry) = self.waiters.get(&ticket) else {
             return Ok(Offer::Declined);
         };
         // All locks of the request get the same token and record.
-        let token = fence.mint(now.wall).ok_or(Refusal::NoTokenLeft)?;
+        let token = generator.mint(now.wall).ok_or(Refusal::NoTokenLeft)?;
         let asked = entry.waiter.as_acquire();
         let locks = entry
             .locks
@@ -163,7 +163,7 @@ impl<C: Client> WaitTable<C> {
                     .map(|queue| queue.holder.clone()),
             })
             .collect();
-        Ok(self.dequeue_for_hand_over(ticket, token, locks, now, max_ttl, fence))
+        Ok(self.dequeue_for_hand_over(ticket, token, locks, now, max_ttl, generator))
     }
 
     /// Builds the hand-over, and dequeues the granted waiter and any requests of its owner that are granted with it.
@@ -174,7 +174,7 @@ impl<C: Client> WaitTable<C> {
         mut locks: SmallVec<HandedLock, 1>,
         now: Now,
         max_ttl: MaxTtl,
-        fence: &mut TokenGenerator,
+        generator: &mut TokenGenerator,
     ) -> Offer<C> {
         let Some(entry) = self.remove(ticket) else {
             return Offer::Declined;
@@ -191,7 +191,7 @@ impl<C: Client> WaitTable<C> {
                 // The lock has no other waiters.
                 continue;
             }
-            self.grant_same_owner(passed, token, &mut granted, now, max_ttl, fence);
+            self.grant_same_owner(passed, token, &mut granted, now, max_ttl, generator);
             if self.queue(passed.name.as_lock()).is_some() {
                 let holder = match passed.write {
                     GrantWrite::Record(_) => CachedHolder::Exclusive(owner.clone(), Some(token)),
@@ -217,7 +217,7 @@ impl<C: Client> WaitTable<C> {
         granted: &mut SmallVec<GrantedWaiter<C>, 1>,
         now: Now,
         max_ttl: MaxTtl,
-        fence: &mut TokenGenerator,
+        generator: &mut TokenGenerator,
     ) {
         let Some(owner) = granted.first().map(|first| first.waiter.owner.clone()) else {
             return;
@@ -248,7 +248,13 @@ impl<C: Client> WaitTable<C> {
             let hold = match &mut passed.write {
                 GrantWrite::Record(put) => {
                     let hold = ExclusiveHold::of_string(&put.value, put.deadline);
-                    match acquire(&LockState::Exclusive(hold), &asked, false, now.wall, fence) {
+                    match acquire(
+                        &LockState::Exclusive(hold),
+                        &asked,
+                        false,
+                        now.wall,
+                        generator,
+                    ) {
                         AcquireDecision::Reentered(_, more) => {
                             *put = more;
                             next

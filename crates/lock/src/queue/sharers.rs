@@ -4,9 +4,9 @@
 //! each time it needs them.
 
 use super::{Client, Ticket, WaitTable};
-use crate::fence::Token;
 use crate::name::LockName;
 use crate::record::OwnerBuf;
+use crate::token::Token;
 
 /// The holders of a shared lock that were found to be waiting for some lock.
 #[derive(Debug)]

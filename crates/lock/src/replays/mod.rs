@@ -15,11 +15,11 @@
 mod filter;
 mod segment;
 
-use super::fence::Token;
 use super::name::Lock;
 use super::record::{Owner, RequestId};
 use super::rules::ReleaseOrRenewResult;
 use super::time::MonotonicMillis;
+use super::token::Token;
 use foldhash::quality::RandomState;
 use segment::{Entry, EntryKind, KIND_BITS, SLOT_BYTES, Segment};
 use std::collections::VecDeque;

@@ -1,9 +1,9 @@
 //! The state of a lock, as read from its key.
 
-use crate::fence::Token;
 use crate::lease::Deadline;
 use crate::permits::Permits;
 use crate::record::{Owner, Record, RequestId};
+use crate::token::Token;
 use std::borrow::Cow;
 use std::num::NonZeroU32;
 

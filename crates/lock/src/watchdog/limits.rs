@@ -1,11 +1,11 @@
 //! Limits on watches, which bound the memory and the time that clients can make the watchdog use.
 
 use super::{ClientId, Watch, WatchTable, renewals_per_1000_s, watch_keys_of_hold};
-use crate::fence::Token;
 use crate::lease::Ttl;
 use crate::name::{Lock, LockName};
 use crate::permits::Permits;
 use crate::refusal::Refusal;
+use crate::token::Token;
 use crate::users::User;
 use std::collections::BTreeSet;
 

@@ -13,7 +13,6 @@ mod tests;
 
 pub use limits::WatchLimits;
 
-use super::fence::Token;
 use super::lease::{Deadline, Ttl};
 use super::name::{Lock, LockName};
 use super::permits::Permits;
@@ -21,6 +20,7 @@ use super::quiet::MaxTtl;
 use super::record::OwnerBuf;
 use super::rules::{LockState, lease_deadline};
 use super::time::{MonotonicMillis, UnixMillis};
+use super::token::Token;
 use super::users::User;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::RangeInclusive;

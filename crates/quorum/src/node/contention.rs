@@ -4,7 +4,7 @@
 //! they are not reset if the request drops out of the queue and rejoins, or if this node restarts.
 
 use super::queue::Extent;
-use lock::fence::Token;
+use lock::token::Token;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::rc::Rc;

@@ -4,11 +4,11 @@ use super::queue::Waiter;
 use super::vote::{is_by, later};
 use super::{Found, Memory};
 use crate::attempt::Attempt;
-use lock::fence::Token;
 use lock::lease::{Deadline, Ttl};
 use lock::record::{Owner, RequestId};
 use lock::rules::{Layout, LockState, StateAfterRelease};
 use lock::time::MonotonicMillis;
+use lock::token::Token;
 
 /// The result of a renewal.
 #[derive(Debug, PartialEq, Eq)]

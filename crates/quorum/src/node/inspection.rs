@@ -2,7 +2,7 @@
 
 use super::Node;
 use super::queue::Queued;
-use lock::fence::Token;
+use lock::token::Token;
 use std::cmp::Reverse;
 use std::rc::Rc;
 

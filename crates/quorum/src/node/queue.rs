@@ -11,10 +11,10 @@
 //! round, so that a dead client does not block the queue. Any waiter that is silent for about ten times `keep_ms` is
 //! dropped too, so that dead clients do not linger in monitoring.
 
-use lock::fence::Token;
 use lock::record::{Owner, OwnerBuf};
 use lock::rules::LockState;
 use lock::time::MonotonicMillis;
+use lock::token::Token;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 

@@ -3,7 +3,6 @@
 use super::queue::Waiter;
 use super::{Found, Memory};
 use crate::attempt::{Attempt, AttemptId};
-use lock::fence::{Token, TokenGenerator};
 use lock::lease::{Deadline, Ttl};
 use lock::permits::Permits;
 use lock::record::{Owner, Record, RequestId};
@@ -12,6 +11,7 @@ use lock::rules::{
     lease_deadline,
 };
 use lock::time::{MonotonicMillis, UnixMicros};
+use lock::token::{Token, TokenGenerator};
 
 /// The arguments that `VOTE`, `SETTLE` and `RELOCK` have in common.
 #[derive(Clone, Copy, Debug)]

@@ -2,7 +2,7 @@
 
 use super::message::{Message, NodeReply, Step};
 use crate::attempt::Attempt;
-use lock::fence::Token;
+use lock::token::Token;
 
 /// The state of one node in a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -2,9 +2,9 @@
 
 use super::nodes::Nodes;
 use crate::attempt::Attempt;
-use lock::fence::Token;
 use lock::lease::Ttl;
 use lock::time::MonotonicMillis;
+use lock::token::Token;
 
 /// A client's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -67,8 +67,8 @@ pub use nodes::{MAX_NODES, NodeSet, Nodes};
 pub use validity::validity;
 
 use super::attempt::Attempt;
-use lock::fence::Token;
 use lock::time::MonotonicMicros;
+use lock::token::Token;
 use validity::longest_validity;
 
 /// The phase of a round.

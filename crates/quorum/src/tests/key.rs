@@ -1,12 +1,12 @@
 //! An in-memory stand-in for a lock's key.
 
-use lock::fence::Token;
 use lock::lease::Deadline;
 use lock::permits::Permits;
 use lock::record::RequestId;
 use lock::rules::{ExclusiveHold, GrantWrite, LockState, Share, SharedLockView, StateAfterRelease};
 use lock::share::MAX_DEADLINE;
 use lock::time::UnixMillis;
+use lock::token::Token;
 use std::collections::BTreeMap;
 
 /// The contents of a lock's key: nothing, an exclusive holder's record, or the readers' shares indexed by owner.

@@ -3,12 +3,12 @@
 
 use crate::attempt::Attempt;
 use crate::node::{Ballot, Found, Node, Voted};
-use lock::fence::{Token, TokenGenerator};
 use lock::lease::Ttl;
 use lock::name::Lock;
 use lock::record::Owner;
 use lock::rules::LockState;
 use lock::time::{MonotonicMillis, Now, UnixMicros};
+use lock::token::{Token, TokenGenerator};
 
 const READ: bool = true;
 const WRITE: bool = false;

@@ -5,9 +5,9 @@ use crate::attempt::Attempt;
 use crate::round::{
     Counts, MAX_NODES, Message, NodeReply, Nodes, Outcome, Request, Round, Stake, Step, validity,
 };
-use lock::fence::Token;
 use lock::lease::{MAX_TTL_MS, Ttl};
 use lock::time::{MonotonicMicros, MonotonicMillis};
+use lock::token::Token;
 use proptest::prelude::*;
 use std::collections::VecDeque;
 

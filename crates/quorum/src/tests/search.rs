@@ -17,9 +17,9 @@
 use super::node::{Fault, Node, Sender};
 use crate::attempt::Attempt;
 use crate::round::{Member, Message, NodeReply, Nodes, Outcome, Request, Round, Stage, Step};
-use lock::fence::Token;
 use lock::lease::Ttl;
 use lock::time::MonotonicMicros;
+use lock::token::Token;
 use std::collections::HashSet;
 use std::fmt;
 use std::hash::{BuildHasherDefault, Hash, Hasher};

@@ -4,13 +4,13 @@
 use super::key::Key;
 use crate::attempt::Attempt;
 use crate::node::{Ballot, Extended, Found, Holder, Node, PartEnded, Voted, Window};
-use lock::fence::{Token, TokenGenerator};
 use lock::lease::{Deadline, Ttl};
 use lock::name::Lock;
 use lock::permits::Permits;
 use lock::record::{Owner, Record, RequestId};
 use lock::rules::{ExclusiveHold, GrantWrite, LockState, Requester, StateAfterRelease};
 use lock::time::{MonotonicMicros, MonotonicMillis, Now, UnixMicros, UnixMillis};
+use lock::token::{Token, TokenGenerator};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,11 +2,11 @@
 //! connection, syncs if it wrote anything, and only then replies.
 
 use super::key::Key;
-use lock::fence::{Token, TokenGenerator};
 use lock::lease::Ttl;
 use lock::name::Lock;
 use lock::record::Owner;
 use lock::time::{MonotonicMillis, Now};
+use lock::token::{Token, TokenGenerator};
 use quorum::attempt::Attempt;
 use quorum::node::{
     Ballot, Extended, Found, Holder, Node, Notification, PartEnded, Place, Voted, Waiter, Window,

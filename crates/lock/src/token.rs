@@ -206,8 +206,8 @@ mod tests {
 
     #[test]
     fn mint_returns_the_unix_time_in_microseconds() {
-        let mut fence = TokenGenerator::default();
-        let minted = fence.mint(UnixMicros(1_700_000_000_000_000));
+        let mut generator = TokenGenerator::default();
+        let minted = generator.mint(UnixMicros(1_700_000_000_000_000));
         assert_eq!(minted, Some(token(1_700_000_000_000_000)));
         assert_eq!(
             token(1_700_000_000_000_000).age_ms(UnixMillis(1_700_000_000_250)),
@@ -217,13 +217,13 @@ mod tests {
 
     #[test]
     fn raise_highest_if_plausible_ignores_a_token_too_far_ahead_of_the_clock() {
-        let mut fence = TokenGenerator::default();
-        fence.raise_highest_if_plausible(token(Token::MAX), UnixMicros(5));
-        assert_eq!(fence.mint(UnixMicros(5)), Some(token(5)));
-        fence.raise_highest_if_plausible(token(MAX_AHEAD + 7), UnixMicros(6));
-        assert_eq!(fence.mint(UnixMicros(6)), Some(token(6)));
-        fence.raise_highest_if_plausible(token(MAX_AHEAD + 7), UnixMicros(7));
-        assert_eq!(fence.mint(UnixMicros(7)), Some(token(MAX_AHEAD + 8)));
+        let mut generator = TokenGenerator::default();
+        generator.raise_highest_if_plausible(token(Token::MAX), UnixMicros(5));
+        assert_eq!(generator.mint(UnixMicros(5)), Some(token(5)));
+        generator.raise_highest_if_plausible(token(MAX_AHEAD + 7), UnixMicros(6));
+        assert_eq!(generator.mint(UnixMicros(6)), Some(token(6)));
+        generator.raise_highest_if_plausible(token(MAX_AHEAD + 7), UnixMicros(7));
+        assert_eq!(generator.mint(UnixMicros(7)), Some(token(MAX_AHEAD + 8)));
     }
 
     const LOCK: Lock<'_> = Lock { db: 0, key: b"k" };
@@ -231,94 +231,97 @@ mod tests {
 
     #[test]
     fn mint_for_vote_raises_a_proposed_token_above_the_last_token_of_its_lock() {
-        let mut fence = TokenGenerator::default();
-        let propose = |fence: &mut TokenGenerator, value| {
-            fence.mint_for_vote(LOCK, token(value), UnixMicros(1))
+        let mut generator = TokenGenerator::default();
+        let propose = |generator: &mut TokenGenerator, value| {
+            generator.mint_for_vote(LOCK, token(value), UnixMicros(1))
         };
-        assert_eq!(propose(&mut fence, 7), Some(token(7)));
-        assert_eq!(propose(&mut fence, 7), Some(token(8)));
-        assert_eq!(propose(&mut fence, 3), Some(token(9)));
-        let other = fence.mint_for_vote(OTHER, token(2), UnixMicros(1));
+        assert_eq!(propose(&mut generator, 7), Some(token(7)));
+        assert_eq!(propose(&mut generator, 7), Some(token(8)));
+        assert_eq!(propose(&mut generator, 3), Some(token(9)));
+        let other = generator.mint_for_vote(OTHER, token(2), UnixMicros(1));
         assert_eq!(other, Some(token(2)));
         // A local grant (`mint`) of `OTHER` gets 10, which is above all quorum tokens (`mint_for_vote`) so far. The
         // next quorum token for `OTHER` must exceed that, so it is 11. `LOCK` is unaffected, and goes from 9 to 10.
-        assert_eq!(fence.mint(UnixMicros(5)), Some(token(10)));
-        fence.raise_bucket_if_quorum_node(OTHER, token(10), UnixMicros(5));
-        let other = fence.mint_for_vote(OTHER, token(2), UnixMicros(1));
+        assert_eq!(generator.mint(UnixMicros(5)), Some(token(10)));
+        generator.raise_bucket_if_quorum_node(OTHER, token(10), UnixMicros(5));
+        let other = generator.mint_for_vote(OTHER, token(2), UnixMicros(1));
         assert_eq!(other, Some(token(11)));
-        assert_eq!(propose(&mut fence, 3), Some(token(10)));
-        fence.raise_floor_to_now(UnixMicros(20));
-        assert_eq!(propose(&mut fence, 3), Some(token(21)));
+        assert_eq!(propose(&mut generator, 3), Some(token(10)));
+        generator.raise_floor_to_now(UnixMicros(20));
+        assert_eq!(propose(&mut generator, 3), Some(token(21)));
         // `Token::MAX` is so far ahead of the clock that it counts as forged. It is returned but not recorded, so the
         // next token continues from 21.
-        assert_eq!(propose(&mut fence, Token::MAX), Some(token(Token::MAX)));
-        assert_eq!(propose(&mut fence, 1), Some(token(22)));
+        assert_eq!(propose(&mut generator, Token::MAX), Some(token(Token::MAX)));
+        assert_eq!(propose(&mut generator, 1), Some(token(22)));
     }
 
     #[test]
     fn recording_an_older_token_does_not_lower_the_next_quorum_token() {
-        let mut fence = TokenGenerator::default();
-        fence.mint_for_vote(LOCK, token(9), UnixMicros(1));
-        fence.record_vote(LOCK, token(4), UnixMicros(1));
-        let next = fence.mint_for_vote(LOCK, token(5), UnixMicros(1));
+        let mut generator = TokenGenerator::default();
+        generator.mint_for_vote(LOCK, token(9), UnixMicros(1));
+        generator.record_vote(LOCK, token(4), UnixMicros(1));
+        let next = generator.mint_for_vote(LOCK, token(5), UnixMicros(1));
         assert_eq!(next, Some(token(10)));
     }
 
     #[test]
     fn first_quorum_token_exceeds_earlier_local_tokens() {
-        let mut fence = TokenGenerator::default();
-        assert_eq!(fence.mint(UnixMicros(5)), Some(token(5)));
-        let voted = fence.mint_for_vote(LOCK, token(3), UnixMicros(1));
+        let mut generator = TokenGenerator::default();
+        assert_eq!(generator.mint(UnixMicros(5)), Some(token(5)));
+        let voted = generator.mint_for_vote(LOCK, token(3), UnixMicros(1));
         assert_eq!(voted, Some(token(6)));
     }
 
     #[test]
     fn mint_exceeds_a_stored_token_that_is_ten_seconds_ahead() {
-        let mut fence = TokenGenerator::default();
-        fence.raise_highest_if_plausible(token(10_000_000), UnixMicros(0));
-        assert_eq!(fence.mint(UnixMicros(0)), Some(token(10_000_001)));
+        let mut generator = TokenGenerator::default();
+        generator.raise_highest_if_plausible(token(10_000_000), UnixMicros(0));
+        assert_eq!(generator.mint(UnixMicros(0)), Some(token(10_000_001)));
     }
 
     #[test]
     fn record_vote_records_a_token_up_to_one_day_ahead() {
         const DAY_US: u64 = 86_400_000_000;
         for (voted, recorded) in [(DAY_US, DAY_US), (DAY_US + 1, 0)] {
-            let mut fence = TokenGenerator::default();
-            fence.record_vote(LOCK, token(voted), UnixMicros(0));
-            assert_eq!(fence.highest_voted(), recorded);
-            let next = fence.mint_for_vote(LOCK, Token::MIN, UnixMicros(0));
+            let mut generator = TokenGenerator::default();
+            generator.record_vote(LOCK, token(voted), UnixMicros(0));
+            assert_eq!(generator.highest_voted(), recorded);
+            let next = generator.mint_for_vote(LOCK, Token::MIN, UnixMicros(0));
             assert_eq!(next, Some(token(recorded + 1)));
         }
     }
 
     #[test]
     fn quorum_token_exceeds_the_bound_that_was_saved_before_a_restart() {
-        let mut fence = TokenGenerator::default();
-        fence.raise_vote_floor(7);
-        let next = fence.mint_for_vote(LOCK, token(3), UnixMicros(1));
+        let mut generator = TokenGenerator::default();
+        generator.raise_vote_floor(7);
+        let next = generator.mint_for_vote(LOCK, token(3), UnixMicros(1));
         assert_eq!(next, Some(token(8)));
     }
 
     #[test]
     fn no_token_is_minted_beyond_the_largest_exact_integer() {
-        let mut fence = TokenGenerator::default();
-        assert_eq!(fence.mint(UnixMicros(Token::MAX)), Some(token(Token::MAX)));
-        assert_eq!(fence.mint(UnixMicros(Token::MAX)), None);
-        assert_eq!(fence.mint(UnixMicros(1)), None);
+        let mut generator = TokenGenerator::default();
+        assert_eq!(
+            generator.mint(UnixMicros(Token::MAX)),
+            Some(token(Token::MAX))
+        );
+        assert_eq!(generator.mint(UnixMicros(Token::MAX)), None);
+        assert_eq!(generator.mint(UnixMicros(1)), None);
     }
 
     proptest! {
         /// Tokens rise under random clock jumps and observed tokens.
         #[test]
         fn tokens_rise_despite_clock_jumps(steps in prop::collection::vec((0..2_000u64, prop::option::of(1..3_000u64)), 1..100)) {
-            let mut fence = TokenGenerator::default();
+            let mut generator = TokenGenerator::default();
             let mut floor = 0;
             for (now, seen) in steps {
                 if let Some(seen) = seen {
-                    fence.raise_highest_if_plausible(token(seen), UnixMicros(now));
+                    generator.raise_highest_if_plausible(token(seen), UnixMicros(now));
                     floor = floor.max(seen);
                 }
-                let minted = fence.mint(UnixMicros(now)).expect("far from the end").get();
+                let minted = generator.mint(UnixMicros(now)).expect("far from the end").get();
                 prop_assert!(minted > floor);
                 floor = minted;
             }
