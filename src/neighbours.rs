@@ -4,7 +4,6 @@
 //! not be blocked. Valkey 8 refuses the attempt, and Valkey 9 crashes. Nothing reveals which modules block, so any
 //! unknown one counts.
 
-use crate::doctor::NOTE;
 use module_api::{Context, Value, call, is_module_loaded};
 
 /// The modules that never block a client in a keyspace event: ours, and Valkey's script engine.
@@ -40,8 +39,8 @@ pub(crate) fn unprotected_guards_warning(ctx: Context<'_>) -> Option<String> {
 /// threads that it has suspended for a snapshot (valkey-search#1260). No version is known to be free of that.
 pub(crate) fn guard_freeze_warning(ctx: Context<'_>) -> Option<String> {
     (is_valkey_9_or_later(ctx) && is_module_loaded(c"search")).then(|| {
-        format!(
-            "{NOTE}Beside valkey-search, guarded writes of indexed keys can freeze this server for good during a \
+        String::from(
+            "Beside valkey-search, guarded writes of indexed keys can freeze this server for good during a \
              snapshot, as can such writes in a transaction or a script. Do not use LOCK.GUARD to write keys that a \
              search index covers."
         )

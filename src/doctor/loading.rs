@@ -4,7 +4,7 @@
 //! module. So a module counts as dropped only if every such line is known to load another module.
 
 use super::advice::NOTE;
-use super::startup::StartupConfig;
+use crate::startup::StartupConfig;
 use module_api::{Context, Value, call};
 use std::ffi::OsStr;
 use std::fs;

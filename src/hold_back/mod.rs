@@ -14,8 +14,8 @@ mod note;
 pub(crate) use departures::ReplicasToHoldBack;
 
 use crate::clock::monotonic_clock;
-use crate::doctor::startup::StartupConfig;
 use crate::error::Error;
+use crate::startup::StartupConfig;
 use lock::time::MonotonicMillis;
 use module_api::{Context, Filter, Incoming, Module};
 use note::{HoldBackNote, NoteFile};

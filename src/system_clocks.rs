@@ -23,7 +23,7 @@ impl SystemClocks {
     }
 
     /// The net jump of the wall clock since `earlier`, in milliseconds. Negative means backwards.
-    pub(super) fn step_ms_since(self, earlier: Self) -> i64 {
+    pub(crate) fn step_ms_since(self, earlier: Self) -> i64 {
         let wall = self.wall.0.wrapping_sub(earlier.wall.0).cast_signed();
         let monotonic = self.monotonic.duration_since(earlier.monotonic);
         let monotonic = i64::try_from(monotonic.as_micros()).unwrap_or(i64::MAX);

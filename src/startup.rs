@@ -13,7 +13,7 @@ const MAX_FILES: usize = 100;
 const MAX_FILE_BYTES: u64 = 4 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Origin {
+pub(crate) enum Origin {
     /// The file that `CONFIG REWRITE` changes.
     MainFile,
     IncludedFile,
@@ -21,24 +21,24 @@ pub(super) enum Origin {
 }
 
 /// One line of a configuration file, or one command line option with its values.
-pub(super) struct Directive {
+pub(crate) struct Directive {
     /// The directive's name in lower case, with the older word `slave` replaced by `replica`.
-    pub(super) name: String,
-    pub(super) values: Vec<String>,
-    pub(super) origin: Origin,
+    pub(crate) name: String,
+    pub(crate) values: Vec<String>,
+    pub(crate) origin: Origin,
 }
 
 #[derive(Default)]
 pub(crate) struct StartupConfig {
     /// The path of the main configuration file, if the server has one.
-    pub(super) main_file: Option<String>,
+    pub(crate) main_file: Option<String>,
     /// The directives in the order in which the server applies them, with each `include` expanded in place.
-    pub(super) directives: Vec<Directive>,
+    pub(crate) directives: Vec<Directive>,
     /// The names of the sources that could not be read.
-    pub(super) unreadable_sources: Vec<String>,
+    pub(crate) unreadable_sources: Vec<String>,
     /// Whether an `include` has a relative path. A later `dir` changes the working directory, so that path may now lead
     /// to other files than it did at startup.
-    pub(super) has_relative_include: bool,
+    pub(crate) has_relative_include: bool,
     files_read: usize,
 }
 
@@ -51,7 +51,7 @@ impl StartupConfig {
         Self::from_file_and_arguments(&file, &arguments.collect::<Vec<_>>())
     }
 
-    pub(super) fn from_file_and_arguments(file: &str, arguments: &[String]) -> Self {
+    pub(crate) fn from_file_and_arguments(file: &str, arguments: &[String]) -> Self {
         let mut startup = Self {
             main_file: (!file.is_empty()).then(|| file.to_owned()),
             ..Self::default()
