@@ -1,7 +1,7 @@
 //! The module's state for the journal, and the life of its writer.
 
 use super::file::JournalFile;
-use journal::{Disk, Outlook, Restart, Store, Sweep, Table};
+use journal::{Disk, Outlook, Restart, Snapshots, Store, Sweep, Table};
 use lock::time::{MonotonicMillis, UnixMicros};
 use module_api::{Context, Thread, system_clock};
 use std::hash::{BuildHasher, RandomState};
@@ -81,6 +81,7 @@ pub(crate) struct Journal {
     pub(super) restoring: Option<Restoring>,
     pub(super) restored: u64,
     pub(super) sweep: Sweep,
+    pub(crate) snapshots: Snapshots,
     /// Until when leases may run that were granted before this journal began.
     pub(super) unknown_leases_until: Option<MonotonicMillis>,
     /// What the start found, while grants pause because a replica may have taken over.

@@ -19,6 +19,10 @@ impl Journal {
                 wall_clock().as_millis(),
             );
             (running.holds).sweep(&mut self.sweep, is_cron, now, |hold| {
+                if hold.is_released() && !self.snapshots.needs(hold) {
+                    running.holds.correct(hold, None, now);
+                    return false;
+                }
                 keys.correct_journal(hold)
             });
         }

@@ -3,6 +3,7 @@
 mod file;
 mod pauses;
 mod restoring;
+mod snapshots;
 
 use std::fs;
 use std::path::PathBuf;
