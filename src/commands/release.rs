@@ -37,7 +37,8 @@ impl Command<Locks> for Release {
         let Options { token, request, .. } =
             Options::parse(&mut args, &[Word::Token, Word::Request])?;
 
-        let (mut keys, lock) = ServerKeyspace::with_key_argument(ctx, key, &module.journal);
+        let (mut keys, lock) =
+            ServerKeyspace::with_key_argument(ctx, key, &module.journal, &module.eviction);
         let now = clocks();
         let engine = &mut module.engine;
         let done = engine.release(&mut keys, lock, owner, token, request, now)?;

@@ -49,7 +49,8 @@ impl Command<Locks> for Renew {
             token,
             wants_watchdog: watchdog,
         };
-        let (mut keys, lock) = ServerKeyspace::with_key_argument(ctx, key, &module.journal);
+        let (mut keys, lock) =
+            ServerKeyspace::with_key_argument(ctx, key, &module.journal, &module.eviction);
         let caller = CommandCaller::new(ctx, false);
         let engine = &mut module.engine;
         let done = engine.renew(&mut keys, lock, &lease, clocks(), &caller)?;

@@ -2,6 +2,7 @@
 
 use super::state::{Journal, Restoring};
 use crate::clock::wall_clock;
+use crate::eviction::EvictionMonitor;
 use crate::keys::{OwnSlots, ServerKeyspace};
 use lock::keyspace::Keyspace;
 use module_api::Context;
@@ -14,13 +15,13 @@ impl Journal {
     ///
     /// `LOADING` would end a transaction or script between its writes, so those restore all holds. In a cluster they may
     /// not touch other slots. There the timer restores all, while the node that has just started still refuses clients.
-    pub(crate) fn restore_locks(&mut self, ctx: Context<'_>) -> bool {
+    pub(crate) fn restore_locks(&mut self, ctx: Context<'_>, eviction: &EvictionMonitor) -> bool {
         if !self.is_restoring() {
             return true;
         }
         let slots = ctx.is_in_cluster().then(|| OwnSlots::read(ctx));
         let must_finish = slots.is_some() || ctx.is_in_transaction() || ctx.is_in_script();
-        let mut keys = ServerKeyspace::new(ctx, self);
+        let mut keys = ServerKeyspace::new(ctx, self, eviction);
         let (Some(running), Some(Restoring(at))) = (&self.running, &mut self.restoring) else {
             self.restoring = None;
             return true;

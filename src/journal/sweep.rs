@@ -2,6 +2,7 @@
 
 use super::state::{Holds, Journal};
 use crate::clock::wall_clock;
+use crate::eviction::EvictionMonitor;
 use crate::keys::ServerKeyspace;
 use module_api::Context;
 
@@ -11,11 +12,11 @@ impl Journal {
         self.holds().is_some_and(Holds::is_sweep_due)
     }
 
-    pub(crate) fn sweep(&mut self, ctx: Context<'_>, is_cron: bool) {
+    pub(crate) fn sweep(&mut self, ctx: Context<'_>, eviction: &EvictionMonitor, is_cron: bool) {
         let is_wanted = (is_cron || self.is_sweep_due()) && !self.is_restoring();
         if let Some(running) = self.running().filter(|_| is_wanted) {
             let (mut keys, now) = (
-                ServerKeyspace::read_only(ctx, self),
+                ServerKeyspace::read_only(ctx, self, eviction),
                 wall_clock().as_millis(),
             );
             (running.holds).sweep(&mut self.sweep, is_cron, now, |hold| {

@@ -41,9 +41,11 @@ def setup_weakens_no_strict_deployment(options, flavour):
 
 
 def setup_keeps_checks_and_own_settings(options, flavour):
-    for lines in (['save ""'], ["maxmemory 1gb", "maxmemory-policy allkeys-lru"]):
+    for lines in (['save ""'], ["maxmemory 1gb", "maxmemory-policy volatile-lru"]):
         with stock(flavour, *lines) as server:
             assert "PROBLEM" in configure(options, server, "setup", FLAG, "--yes", status=1)
+    with stock(flavour, "maxmemory 1gb", "maxmemory-policy allkeys-lfu") as server:
+        assert "held locks last" in apply(options, server, FLAG)[1]
     with stock(flavour) as server:
         server.call("CONFIG", "SET", "min-replicas-to-write", 1)
         assert "Your min-replicas-to-write 1 stays" in apply(options, server, FLAG)[1]
@@ -81,7 +83,8 @@ def doctor_excuses_only_the_strict_settings(options, flavour):
         replica.call("CONFIG", "SET", "maxmemory", "1gb")
         for server, name, value, status, words in (
             (replica, "replica-read-only", "no", 1, "This replica accepts writes"),
-            (replica, "maxmemory-policy", "allkeys-lru", 1, "can be evicted"),
+            (replica, "maxmemory-policy", "volatile-lru", 1, "can be evicted"),
+            (replica, "maxmemory-policy", "allkeys-lru", 0, "held locks last"),
             (primary, "tcp-keepalive", 0, 1, "dead clients"),
             (primary, "min-replicas-to-write", 2, 1, "NOREPLICAS"),
             (primary, "min-replicas-to-write", 1, 0, "can stop all writes"),

@@ -27,10 +27,19 @@ pub(super) fn apply(asked: Level, members: &mut [Member]) -> Level {
         member.report.warnings.push(reason.to_owned());
         return Level::Strict;
     }
-    for Member { report, .. } in members {
-        report
+    for member in members {
+        let report = &mut member.report;
+        if report
             .problems
-            .retain(|line| !wording::demands_strict_level(line));
+            .iter()
+            .any(|line| wording::evicts_locks_last(line))
+        {
+            report.warnings.push(wording::EVICTION_NOTE.to_owned());
+            member.is_eviction_accepted = true;
+        }
+        (report.problems).retain(|line| {
+            !wording::demands_strict_level(line) && !wording::evicts_locks_last(line)
+        });
     }
     asked
 }

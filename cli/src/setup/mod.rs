@@ -45,7 +45,7 @@ pub(crate) fn run(connection: &connect::Options, options: &Options) -> Result<u8
     }
     let level = Level::from_flag(options.best_effort);
     additions::add(&config, &running, options, &mut plan)?;
-    prerequisites::check(&config, &running, &mut plan);
+    prerequisites::check(&config, &running, level, &mut plan);
     replication::check(&config, &running, level, &mut plan);
     order::check(&config, &running, level, &mut plan);
     restart::check(&config, &mut running, &mut plan);

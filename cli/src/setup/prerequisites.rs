@@ -3,7 +3,7 @@
 use super::instance::{Running, TOO_OLD};
 use super::plan::{NEEDS_ROOT, Plan};
 use crate::config::Config;
-use crate::deployment::Info;
+use crate::deployment::{Info, Level, wording};
 use crate::text::shown;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -21,28 +21,12 @@ const NEEDED_COMMANDS: [&str; 8] = [
     "EXEC",
 ];
 
-pub(super) fn check(config: &Config, running: &Running, plan: &mut Plan) {
+pub(super) fn check(config: &Config, running: &Running, level: Level, plan: &mut Plan) {
     let info = &running.info;
     if !info.has_module() && is_too_old(info) {
         plan.refuse(TOO_OLD);
     }
-    let evicts_now =
-        info.field("maxmemory") != "0" && info.field("maxmemory_policy") != "noeviction";
-    let has_limit = config
-        .value_or("maxmemory", "0")
-        .contains(|digit| ('1'..='9').contains(&digit));
-    if evicts_now
-        || has_limit
-            && !config
-                .value_or("maxmemory-policy", "noeviction")
-                .eq_ignore_ascii_case("noeviction")
-    {
-        plan.refuse(
-            "The server evicts keys when it is full, which frees locks that are held. Use another server for locks. Or \
-             move any cache elsewhere, send CONFIG SET maxmemory-policy noeviction, and put that into the file. A full \
-             server then refuses writes.",
-        );
-    }
+    check_eviction(config, info, level, plan);
     let hidden: Vec<&str> = NEEDED_COMMANDS
         .into_iter()
         .filter(|name| config.hides(name))
@@ -60,6 +44,41 @@ pub(super) fn check(config: &Config, running: &Running, plan: &mut Plan) {
     if config.has("tcp-keepalive", "0") {
         plan.warn("The server does not detect dead clients, so they stay in the queues of locks. The doctor asks for tcp-keepalive 20.");
     }
+}
+
+/// Checks the policy that the server has now, and the one that its next start would have.
+fn check_eviction(config: &Config, info: &Info, level: Level, plan: &mut Plan) {
+    let has_limit = config
+        .value_or("maxmemory", "0")
+        .contains(|digit| ('1'..='9').contains(&digit));
+    let now = (info.field("maxmemory") != "0").then(|| info.field("maxmemory_policy").to_owned());
+    let saved = has_limit.then(|| {
+        config
+            .value_or("maxmemory-policy", "noeviction")
+            .to_ascii_lowercase()
+    });
+    let evicting: Vec<String> = [now, saved]
+        .into_iter()
+        .flatten()
+        .filter(|policy| policy != "noeviction")
+        .collect();
+    if evicting.is_empty() {
+        return;
+    }
+    let evicts_locks_last =
+        |policy: &String| matches!(policy.as_str(), "allkeys-lru" | "allkeys-lfu");
+    let other_policies = match level {
+        Level::BestEffort if evicting.iter().all(evicts_locks_last) => {
+            return plan.warn(wording::EVICTION_NOTE);
+        }
+        Level::BestEffort => " The best-effort level also accepts allkeys-lru and allkeys-lfu.",
+        Level::Strict => "",
+    };
+    plan.refuse(format!(
+        "The server evicts keys when it is full, which frees locks that are held. Use another server for locks. Or \
+         move any cache elsewhere, send CONFIG SET maxmemory-policy noeviction, and put that into the file. A full \
+         server then refuses writes.{other_policies}"
+    ));
 }
 
 fn is_too_old(info: &Info) -> bool {

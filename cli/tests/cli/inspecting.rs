@@ -193,6 +193,16 @@ on_servers! {
         assert_eq!(redis_lock(&server, "doctor --json").json(1)["healthy"], false);
     }
 
+    fn doctor_at_best_effort_accepts_only_the_policies_that_evict_locks_last(flavour) needs(own_config) {
+        let server = Server::build(flavour).config("tcp-keepalive", "5").config("maxmemory", "1gb").start();
+        for (policy, status) in [("allkeys-lru", 0), ("allkeys-lfu", 0), ("allkeys-random", 1), ("volatile-lru", 1), ("volatile-ttl", 1)] {
+            assert_eq!(server.call(("CONFIG", "SET", "maxmemory-policy", policy)), "OK");
+            let (text, _) = redis_lock(&server, "doctor --best-effort").exits(status);
+            assert_eq!(text.contains("noeviction"), status == 1, "{policy}: {text}");
+            assert_eq!(text.contains("turns over"), status == 0, "{policy}: {text}");
+        }
+    }
+
     fn list_and_top_report_noperm_instead_of_zero_locks(flavour) {
         let server = Server::start(flavour);
         server.call("LOCK.ACQUIRE order:17 alice 600000");

@@ -36,7 +36,8 @@ impl<'c, 'm> NodeLock<'c, 'm> {
         module: &'m mut Locks,
         key: Arg<'c>,
     ) -> Self {
-        let (mut keys, lock) = ServerKeyspace::with_key_argument(ctx, key, &module.journal);
+        let (mut keys, lock) =
+            ServerKeyspace::with_key_argument(ctx, key, &module.journal, &module.eviction);
         let now = clocks();
         module.engine.run_pending_hand_overs(&mut keys, lock, now);
         Self {

@@ -139,6 +139,7 @@ on_every_server! {
             assert_eq!(topic(&line), setting, "{line}");
             assert!(!line.contains(STRICT), "{line}");
         }
+        assert!(line(&server, "Locks can be evicted").contains("the module keeps held locks from eviction"));
     }
 
     fn notes_on_the_next_start_keep_their_words(flavour) needs(own_config, replicaof) {

@@ -4,6 +4,7 @@ mod acl;
 mod config;
 mod doctor;
 mod doctor_loading;
+mod eviction;
 mod io_threads;
 mod io_threads_aof;
 mod lifecycle;
