@@ -103,6 +103,12 @@ impl Journal {
         self.restoring.is_some()
     }
 
+    pub(crate) fn watch_writer(&self, now: MonotonicMillis) {
+        if let Some(holds) = self.holds() {
+            holds.watch_writer(now);
+        }
+    }
+
     pub(super) fn holds(&self) -> Option<&Holds> {
         self.running.as_ref().map(|running| &*running.holds)
     }

@@ -4,6 +4,7 @@ use super::{LONG, STANDING, at, hold, keys, kill_and_start, list, new_store, sta
 use crate::image::PAGE;
 use crate::{Disk, Hold, Outlook, Sweep};
 use lock::failover::Standing;
+use lock::time::MonotonicMillis;
 use std::sync::atomic::Ordering::SeqCst;
 
 #[test]
@@ -204,6 +205,25 @@ fn a_failure_is_reported_until_everything_is_written() {
             [2]
         );
     }
+}
+
+#[test]
+fn a_stuck_writer_is_reported_and_the_header_still_covers_new_leases() {
+    let store = new_store();
+    // The first gap is that of a frozen process.
+    for (second, is_stuck) in [0, 100]
+        .into_iter()
+        .chain(101..110)
+        .map(|it| (it, it == 109))
+    {
+        store.watch_writer(MonotonicMillis(second * 1_000));
+        assert_eq!(store.status().error.is_some(), is_stuck, "{second}");
+    }
+    store.grant(&hold(b"a", 1, 30_000), at(0));
+    assert_eq!(kill_and_start(&store, at(600_000)).1.pause_ms, 30_000);
+    store.state().turns += 1;
+    store.watch_writer(MonotonicMillis(110_000));
+    assert_eq!(store.status().error, None);
 }
 
 #[test]
