@@ -1,5 +1,5 @@
-//! A soak test: ten million lock operations, with waiters, `WATCHDOG` locks, timeouts and killed clients. The server's
-//! memory usage must stay nearly flat over the second half of the run.
+//! A soak test: ten million lock operations, with waiters, `WATCHDOG` locks, timeouts, killed clients and locks
+//! that are left to expire. The server's memory usage must stay nearly flat over the second half of the run.
 //!
 //! Run it with `make soak`. An optional argument to the program sets the number of operations.
 
@@ -67,8 +67,9 @@ struct Memory {
 fn at_rest(server: &Server) -> Memory {
     wait_until("nothing to be left", || {
         let clients = server.info_number("clients", "connected_clients");
-        let tables = ["watchdogs", "waiters", "contended_keys"].map(|name| figure(server, name));
-        (clients, tables, server.dbsize(), server.blocked_clients()) == (1, [0; 3], 0, 0)
+        let tables = ["watchdogs", "waiters", "contended_keys", "journal_holds"]
+            .map(|name| figure(server, name));
+        (clients, tables, server.dbsize(), server.blocked_clients()) == (1, [0; 4], 0, 0)
     });
     // Take the minimum over a few seconds, since the server frees memory lazily.
     let start = Instant::now();

@@ -17,6 +17,8 @@ pub(crate) const OPERATIONS: usize = sized(10_000_000, 1);
 const LOCKS: usize = 500;
 /// The number of contended locks per round for each outcome of a wait: hand-over, expiry, timeout and disconnect.
 const WAITED_FOR: usize = 25;
+/// Locks per round that are never released.
+const ABANDONED: usize = 2_000;
 /// `WATCHDOG` locks per round.
 const WATCHED: usize = 25;
 /// A ttl that outlasts a round, in milliseconds. A lease of `BRIEF` milliseconds expires during the round.
@@ -49,7 +51,7 @@ pub(crate) fn run(flavour: Flavour, operations: usize) {
     let mut samples: Vec<Memory> = Vec::new();
     while samples.len() < SAMPLES {
         done += uncontended(&server, round) + contended(&server, round, &mut waits);
-        done += watched(&server, round);
+        done += watched(&server, round) + abandoned(&server, round);
         round += 1;
         if done * SAMPLES >= operations * (samples.len() + 1) {
             let memory = at_rest(&server);
@@ -135,6 +137,28 @@ fn uncontended(server: &Server, round: usize) -> usize {
         );
     }
     commands.len()
+}
+
+/// Acquires exclusive and shared locks, and leaves them to expire. Returns the number of operations.
+fn abandoned(server: &Server, round: usize) -> usize {
+    let requests = (0..ABANDONED).map(|number| {
+        let mode = ["", " SHARED"][number % 2];
+        format!("LOCK.ACQUIRE abandoned:{round}:{number} h {BRIEF}{mode}")
+    });
+    assert!(
+        server
+            .raw()
+            .pipeline(requests)
+            .iter()
+            .all(|reply| reply.as_int() > 0)
+    );
+    // Few other locks are held now.
+    let holds = figure(server, "journal_holds");
+    assert!(
+        holds <= 2 * ABANDONED as u64 + 5_000,
+        "{holds} holds in the journal"
+    );
+    ABANDONED
 }
 
 /// Acquires locks with `WATCHDOG`, closes the holders' connections, and then releases the locks from another

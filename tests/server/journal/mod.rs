@@ -2,6 +2,7 @@
 
 mod file;
 mod pauses;
+mod random_crashes;
 mod restoring;
 mod snapshots;
 
