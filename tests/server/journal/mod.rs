@@ -2,7 +2,9 @@
 
 mod file;
 mod pauses;
+mod random_crashes;
 mod restoring;
+mod snapshots;
 
 use std::fs;
 use std::path::PathBuf;
