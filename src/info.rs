@@ -2,6 +2,7 @@
 
 use super::clock::clocks;
 use super::locks::Locks;
+use super::quiet::reason_number;
 use lock::monitor::BOUNDS_MS;
 use std::ffi::CStr;
 
@@ -11,6 +12,7 @@ pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
     let (stats, waits, node) = (&engine.stats, &engine.waits, &locks.quorum_node);
     let waiters = waits.len() + node.waiters();
     let contended = waits.contended_len() + node.contended().len();
+    let status = engine.gate.status(clocks());
     vec![
         (c"grants", stats.immediate_grants),
         (c"reentries", stats.reentries),
@@ -40,10 +42,11 @@ pub(crate) fn fields(locks: &Locks) -> Vec<(&'static CStr, u64)> {
         (c"kept_places", (waits.len() - waits.blocked_len()) as u64),
         (c"waiters_peak", stats.waiters_peak.max(waiters) as u64),
         (c"contended_keys", contended as u64),
-        (c"quiet_ms", engine.quiet.left_ms(clocks())),
+        (c"quiet_ms", engine.gate.left_ms(None, clocks())),
+        (c"quiet_reason", reason_number(status)),
         (
-            c"quiet_reason",
-            locks.quiet.report.reason(engine.quiet) as u64,
+            c"quiet_above_ttl_ms",
+            status.map_or(0, |it| it.granted_ttl_ms),
         ),
         (c"quorum_votes_in_ms", locks.vote_pause_left_ms()),
         (c"held_back_ms", locks.hold_back.left_ms()),

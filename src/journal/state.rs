@@ -1,7 +1,7 @@
 //! The module's state for the journal, and the life of its writer.
 
 use super::file::JournalFile;
-use journal::{Disk, Outlook, Restart, Snapshots, Store, Sweep, Table};
+use journal::{Disk, Outlook, Snapshots, Store, Sweep, Table};
 use lock::time::{MonotonicMillis, UnixMicros};
 use module_api::{Context, Thread, system_clock};
 use std::hash::{BuildHasher, RandomState};
@@ -20,6 +20,15 @@ pub(crate) enum JournalState {
     AofHasLocks = 2,
     Replica = 3,
     Failing = 4,
+}
+
+/// What the file is to have. Without the locks, it exists only while the next start needs its header.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Contents {
+    #[default]
+    Locks,
+    HeaderBesideAof,
+    HeaderOnReplica,
 }
 
 /// The offset in the file up to which the holds are back in their keys.
@@ -75,7 +84,7 @@ pub(crate) struct Journal {
     pub(super) running: Option<Rc<Running>>,
     /// The writer of the last journal. It is joined later, since it first frees that journal's memory and file.
     stopped_writer: Option<Thread>,
-    pub(super) is_on_replica: bool,
+    pub(super) contents: Contents,
     /// Why the writer could not start. The next `CONFIG SET` tries again.
     pub(super) start_error: Option<String>,
     pub(super) restoring: Option<Restoring>,
@@ -84,8 +93,6 @@ pub(crate) struct Journal {
     pub(crate) snapshots: Snapshots,
     /// Until when leases may run that were granted before this journal began.
     pub(super) unknown_leases_until: Option<MonotonicMillis>,
-    /// What the start found, while grants pause because a replica may have taken over.
-    pub(super) awaits_replicas: Option<Restart>,
     pub(super) logged: Option<JournalState>,
 }
 
@@ -96,11 +103,17 @@ pub(super) fn random_salt() -> u64 {
 impl Journal {
     /// Where changes of locks must be recorded, if anywhere.
     pub(crate) fn running(&self) -> Option<Rc<Running>> {
-        self.running.clone()
+        (self.running.clone()).filter(|_| self.contents == Contents::Locks)
     }
 
     pub(crate) fn is_restoring(&self) -> bool {
         self.restoring.is_some()
+    }
+
+    /// Whether the journal has something that even a complete AOF lacks: holds that are not back yet, or their flags.
+    pub(crate) fn has_more_than_aof(&self) -> bool {
+        self.running()
+            .is_some_and(|running| self.is_restoring() || running.holds.has_any_lacking_data())
     }
 
     pub(crate) fn watch_writer(&self, now: MonotonicMillis) {

@@ -7,7 +7,7 @@
 //! An acquire first runs any pending hand-over, and checks in [`replays`] whether it is a retry. It then reads the
 //! [`LockState`](rules::LockState), and the [`rules`] decide. A grant takes a [`token`], and is stored
 //! as a [`record`] or a [`share`]. Otherwise the request may join the lock's [`queue`], until a release or an expiry
-//! hands the lock over. [`quiet`] and [`failover`] pause grants while the server may not know every lock.
+//! hands the lock over. The [`gate`] decides whether the server may grant at all, on evidence from [`failover`].
 //!
 //! `docs/contributing/design.md` explains the terms.
 
@@ -22,9 +22,11 @@ mod deadlock;
 pub mod delivery;
 pub mod engine;
 pub mod failover;
+pub mod gate;
 pub mod holders;
 pub mod keyspace;
 pub mod lease;
+pub mod max_ttl;
 #[cfg(any(test, feature = "models"))]
 pub mod memory;
 #[cfg(any(test, feature = "models"))]
@@ -34,7 +36,6 @@ pub mod name;
 mod owners;
 pub mod permits;
 pub mod queue;
-pub mod quiet;
 pub mod record;
 pub mod refusal;
 pub mod replays;

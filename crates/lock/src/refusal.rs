@@ -1,7 +1,7 @@
 //! The errors with which the engine refuses a request.
 
+use crate::gate::{Cause, FenceCause};
 use crate::permits::Permits;
-use crate::quiet::FenceCause;
 
 /// An engine error. The `Display` text is the error reply, and starts with the code that clients match.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -23,12 +23,11 @@ pub enum Refusal {
     TooManyOwnerWaits,
     #[error("ENDED this request is over: its lock was released, or it gave up its place")]
     Ended,
-    /// Grants are paused (the quiet time), because locks may have holders that this server does not know of. The value
-    /// is an estimate of the milliseconds left.
+    /// Grants are paused (the quiet time). The number is an estimate of the milliseconds left for this request's TTL.
     #[error(
-        "QUIET {0} ms left: new locks are paused after a restart, failover, stall or loss of replicas; see LOCK.DOCTOR"
+        "QUIET {0} ms left: this server grants no new lock with this TTL, since {1}. Try again, or see LOCK.DOCTOR"
     )]
-    Quiet(u64),
+    Quiet(u64, Cause),
     /// Another primary may have replaced this one. The error code is the one that the server itself uses while replicas
     /// are missing, so that clients treat both cases alike.
     #[error("NOREPLICAS the replicas have not confirmed yet that they still follow this server")]
@@ -36,6 +35,12 @@ pub enum Refusal {
     /// Like `Unconfirmed`, on a primary that is not strict.
     #[error("NOREPLICAS this server may have been replaced: {0}")]
     Fenced(FenceCause),
+    /// Like `Fenced`, for a lease that would outlast a successor's pause.
+    #[error(
+        "NOREPLICAS this server has just lost a replica, and a failover would not cover a TTL above \
+         lock.failover-quiet. Try again, since this ends within seconds"
+    )]
+    LongLease,
     /// The requested TTL exceeds `lock.max-ttl`. The client packages parse that limit from the error text, so keep its
     /// format.
     #[error("ERR ttl is longer than lock.max-ttl allows: {0} ms")]

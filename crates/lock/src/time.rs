@@ -53,3 +53,13 @@ pub struct Now {
     pub wall: UnixMicros,
     pub monotonic: MonotonicMicros,
 }
+
+impl Now {
+    /// The time since `earlier` on whichever clock has advanced more, rounded up. The wall clock can be set back, and the
+    /// monotonic clock can stop while a virtual machine is paused.
+    pub fn ms_since(self, earlier: Self) -> u64 {
+        let wall = self.wall.0.saturating_sub(earlier.wall.0);
+        let monotonic = self.monotonic.0.saturating_sub(earlier.monotonic.0);
+        wall.max(monotonic).div_ceil(1_000)
+    }
+}

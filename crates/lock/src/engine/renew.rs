@@ -49,7 +49,8 @@ impl<C: Client> Engine<C> {
         caller: &impl Caller<Client = C>,
     ) -> Result<ReleaseOrRenewResult, Refusal> {
         self.check_ttl(lease.ttl)?;
-        self.check_replicas_confirmed(now)?;
+        self.gate.on_lease(lease.ttl);
+        self.gate.check_renewal(lease.ttl, now)?;
         if lease.wants_watchdog {
             self.check_watch_limits(lease.ttl, &[lock], caller)?;
         }

@@ -63,8 +63,9 @@ impl<C: Client> Engine<C> {
         let lock = name.as_lock();
         let owner = watch.owner.as_owner();
         let wall = now.wall.as_millis();
+        self.gate.on_lease(watch.ttl);
         let accepts_writes =
-            keys.accepts_writes(lock) && !self.quiet.is_primary_role_unconfirmed(now);
+            keys.accepts_writes(lock) && self.gate.check_renewal(watch.ttl, now).is_ok();
         // A key that was overwritten with another type also counts as a lost lock.
         let (renewal, deadline) =
             match keys.prune_and_read_state(lock, Requester::for_owner(owner), wall) {
@@ -118,8 +119,8 @@ impl<C: Client> Engine<C> {
         if left_ms > watch.ttl.millis() / 3 {
             return Some(left_ms / 3);
         }
-        let wait_ms = CONFIRMATION_MS.saturating_sub(self.quiet.ms_since_stall(now)?);
-        let may_wait = self.quiet.is_primary_role_unconfirmed(now) && left_ms >= wait_ms + RETRY_MS;
+        let wait_ms = CONFIRMATION_MS.saturating_sub(self.gate.ms_since_stall(now)?);
+        let may_wait = self.gate.is_primary_role_unconfirmed(now) && left_ms >= wait_ms + RETRY_MS;
         (may_wait && wait_ms > 0).then_some(wait_ms.min(RETRY_MS))
     }
 
@@ -147,10 +148,11 @@ impl<C: Client> Engine<C> {
 mod tests {
     use super::*;
     use crate::delivery::WaitResult;
+    use crate::gate::Doubt;
     use crate::lease::{Deadline, Ttl};
     use crate::memory::MemoryKeyspace;
+    use crate::models::gates;
     use crate::permits::Permits;
-    use crate::quiet::Doubt;
     use crate::record::Owner;
     use crate::rules::GrantWrite;
     use crate::time::{MonotonicMillis, UnixMicros};
@@ -200,12 +202,14 @@ mod tests {
         let watch = Watch::new(owner.into(), Token::MIN, ttl, Permits::ONE, user);
         engine.watches.limits.max_hold_ms = u64::MAX;
         (engine.watches).start(LOCK.into(), ClientId(1), watch, MonotonicMillis(0));
-        engine.quiet.heartbeat(true, at(0));
+        gates::strict_turn(&mut engine.gate, at(0));
         runs.into_iter().find_map(|ms| {
             // Renew before the heartbeat, because on a real server the module's timer can fire before the cron.
             engine.renew_watched(&mut keys, at(ms));
-            engine.quiet.heartbeat(true, at(ms));
-            engine.set_doubt((ms < confirmed_at).then_some(Doubt::Unconfirmed));
+            gates::strict_turn(&mut engine.gate, at(ms));
+            engine
+                .gate
+                .set_isolation_doubt((ms < confirmed_at).then_some(Doubt::Unconfirmed));
             let renewed = (engine.stats.watchdog_renewals > 0).then_some(RenewedAt(ms));
             renewed.or(keys.disconnected.first().map(|_| ClosedAt(ms)))
         })

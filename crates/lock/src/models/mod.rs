@@ -9,6 +9,7 @@
 )]
 
 pub mod engine;
+pub(crate) mod gates;
 #[cfg(test)]
 mod messages;
 pub mod rules;

@@ -2,8 +2,8 @@
 
 use super::{Client, Ticket, WaitTable, Waiter};
 use crate::holders::CachedHolder;
+use crate::max_ttl::MaxTtl;
 use crate::name::{LockName, LockNames};
-use crate::quiet::MaxTtl;
 use crate::refusal::Refusal;
 use crate::rules::{
     AcquireDecision, ExclusiveHold, GrantWrite, LockState, acquire, grant_write_with_token,

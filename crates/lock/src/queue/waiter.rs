@@ -3,8 +3,8 @@
 use crate::announcements::{CHANNEL_SUFFIX, MAX_TTL_PER_KEEP};
 use crate::delivery::WaitResult;
 use crate::lease::Ttl;
+use crate::max_ttl::MaxTtl;
 use crate::name::LockName;
-use crate::quiet::MaxTtl;
 use crate::record::{OwnerBuf, RequestIdBuf};
 use crate::rules::{Acquire, Mode, Requester};
 use crate::time::MonotonicMillis;

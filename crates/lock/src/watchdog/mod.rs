@@ -14,9 +14,9 @@ mod tests;
 pub use limits::WatchLimits;
 
 use super::lease::{Deadline, Ttl};
+use super::max_ttl::MaxTtl;
 use super::name::{Lock, LockName};
 use super::permits::Permits;
-use super::quiet::MaxTtl;
 use super::record::OwnerBuf;
 use super::rules::{LockState, lease_deadline};
 use super::time::{MonotonicMillis, UnixMillis};

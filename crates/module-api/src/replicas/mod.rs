@@ -6,11 +6,11 @@ use super::api::api;
 use super::call::call;
 use super::context::Context;
 use super::filter::{Filter, Listener};
-use super::hellos::client_names;
 use super::incoming::Incoming;
 use super::main_thread::MainThread;
 use super::module::Module;
 use super::state::with_state;
+use super::string::OwnedStr;
 use handshakes::{Calls, Command, Handshakes, Request};
 use std::cell::RefCell;
 use std::ffi::CStr;
@@ -52,10 +52,20 @@ impl Context<'_> {
         }
     }
 
-    /// The name of this replica's connection to its primary. `None` if there is none, or `CLIENT` is unavailable.
-    pub fn primary_link_name(self) -> Option<Vec<u8>> {
+    /// The client id of this replica's connection to its primary. `None` if there is none, or `CLIENT` is unavailable.
+    pub fn primary_link_id(self) -> Option<u64> {
         let list = call(self, c"CLIENT", c"", &[b"LIST", b"TYPE", b"master"]);
-        client_names(&list).next().map(<[u8]>::to_vec)
+        let id = list.text().split(u8::is_ascii_whitespace).next()?;
+        str::from_utf8(id.strip_prefix(b"id=")?).ok()?.parse().ok()
+    }
+
+    /// The name of a connection. `None` if it has none, or is closed.
+    pub fn client_name(self, id: u64) -> Option<OwnedStr> {
+        // SAFETY: the context is valid, and has no automatic memory management, so the caller owns the new reference.
+        unsafe {
+            let name = api!(RedisModule_GetClientNameById(self.as_raw(), id));
+            (!name.is_null()).then(|| OwnedStr::from_raw(name))
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! `lock.max-ttl`, which no lease may exceed, or it would outlast a quiet time.
 
 use super::*;
+use crate::models::gates;
 
 const OVER_MAX: Refusal = Refusal::TtlOverMax(9);
 
@@ -69,7 +70,7 @@ fn deferred_reentry_and_retry_are_refused_if_max_ttl_was_lowered() {
         };
         let mut server = Server::default();
         server.hold(&request, at(0));
-        server.engine.quiet.begin(0, 0, MonotonicMillis(0));
+        gates::pause(&mut server.engine.gate, 0, MonotonicMillis(0));
         assert_eq!(server.ask(1, &request, at(1)), Reply::Waits);
         lower_max_ttl(&mut server);
         server.run(at(5));

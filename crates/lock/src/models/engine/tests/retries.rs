@@ -1,6 +1,7 @@
 //! Requests that are sent again. A wrong reply makes a client believe in a lock that it lacks, or give up one it has.
 
 use super::*;
+use crate::models::gates;
 
 fn with_id(id: u8, wait_kind: WaitKind) -> Params {
     Params {
@@ -42,7 +43,7 @@ fn deferred_request_leaves_the_queue_if_its_retry_is_granted_before_the_timer_ru
     let reentry = with_id(2, WaitKind::Keep(50, None));
     let mut server = Server::default();
     server.hold(&with_id(1, WaitKind::No), at(0));
-    server.engine.quiet.begin(0, 0, MonotonicMillis(0));
+    gates::pause(&mut server.engine.gate, 0, MonotonicMillis(0));
     assert_eq!(server.ask(1, &reentry, at(1)), Reply::Queued);
     server.hold(&reentry, at(2));
     assert!(server.engine.waits.is_empty());
