@@ -79,8 +79,8 @@ groups:
           summary: "{{ $labels.instance }} is in its quiet time and grants no locks: see LOCK.DOCTOR"
           description: >-
             With lock_quiet_reason 2, it was promoted, and waits for locks that it may lack to expire. With 6, it is fenced:
-            it misses a replica, may have been replaced, and renews no leases either. If the Sentinels name another
-            primary, move the clients there. Send LOCK.QUIET END only if no replica was promoted.
+            it has no evidence that it is still the primary, and renews no leases either. If the Sentinels name another
+            primary, move the clients there. If they are down, start them. Send LOCK.QUIET END only if no replica was promoted.
 
       # The module retries by itself, so a brief failure needs nobody.
       - alert: LockJournalFailing

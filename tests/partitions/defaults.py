@@ -1,19 +1,16 @@
 """The faults that the default settings cover, on a primary with one replica.
 
-Each ends with the old primary as a replica. docs/reference/guarantees.md lists what is not covered.
+docs/reference/guarantees.md lists what is not covered.
 """
 
 import contextlib
 import time
 
 import faults
-from hosted import PORT
 from network import between
-from replicated import Monitored
 
 from testkit import wait_until
 
-# A shorter lease can expire on the old primary before its fence is up.
 TTL_MS = 15_000
 PATIENCE_S = 120
 
@@ -57,13 +54,56 @@ def crash_after_lag(stage, primary, replica):
     stage.crash(primary)
     wait_for_successor(stage, replica)
     stage.restart(primary)
-    if isinstance(stage.layout, Monitored):
-        # No client may reach it before then, since it restarts as a primary.
-        primary.call("REPLICAOF", replica.ip, PORT)
     stage.heal()
 
 
-FAULTS = [cut_off_the_primary, crash_after_lag, freeze_the_primary]
+def successor_crashes_before_the_demotion(stage, primary, replica):
+    """The cut heals, and Sentinel gives the old primary its role back. It never was a replica."""
+    cut_off_the_primary(stage, primary, replica)
+    time.sleep(stage.random.uniform(1, 3))
+    stage.crash(replica)
+    time.sleep(TTL_MS / 1000 + 5)
+    stage.restart(replica)
+
+
+def restart_behind_a_cut(stage, primary, replica):
+    """The old primary starts again where only its own site reaches it."""
+    stage.crash(primary)
+    wait_for_successor(stage, replica)
+    stage.isolate(stage.layout.site(primary))
+    stage.restart(primary)
+    # Long enough for any pause of its own to end.
+    time.sleep(TTL_MS / 1000 + 25)
+    stage.heal()
+
+
+def quick_faults(stage, *servers):
+    """Cuts, freezes and restarts of either server that follow each other within seconds."""
+    for _ in range(6):
+        server, seconds = stage.random.choice(servers), stage.random.uniform(1, 9)
+        match stage.random.choice(["cut", "freeze", "restart"]):
+            case "cut":
+                stage.isolate(stage.layout.site(server))
+                time.sleep(seconds)
+                stage.heal()
+            case "freeze":
+                with faults.paused(stage, server.process, f"the server on {server}"):
+                    time.sleep(seconds)
+            case "restart":
+                stage.crash(server)
+                time.sleep(seconds)
+                stage.restart(server)
+        time.sleep(stage.random.uniform(1, 6))
+
+
+FAULTS = [
+    successor_crashes_before_the_demotion,
+    restart_behind_a_cut,
+    quick_faults,
+    cut_off_the_primary,
+    crash_after_lag,
+    freeze_the_primary,
+]
 
 
 def strike(stage, fault):

@@ -20,9 +20,11 @@ from testkit.repeats import SET_UP_FAILED, Failure, repeat_once
 
 # Under Sentinel there is one for a cut that moves, and one for restarts.
 SHORT = [("sentinel", 0), ("sentinel", 1), ("cluster", 1), ("quorum3", 0), ("quorum5", 2)]
-SHORT += [("hosts", 0), ("sentinel-pair", 0), ("sentinel-pair", 1), ("cluster-pair", 0)]
+SHORT += [("hosts", 0), ("cluster-pair", 1), ("cluster-pair", 2), ("cluster-pair", 3)]
+SHORT += [("sentinel-pair", seed) for seed in range(6)]
 # The gate's histories.
-SAMPLE = [("sentinel", 0), ("sentinel-pair", 0), ("quorum3", 0)]
+SAMPLE = [("sentinel", 0), ("sentinel-pair", 0), ("sentinel-pair", 1), ("sentinel-pair", 2)]
+SAMPLE += [("quorum3", 0)]
 ALL_LAYOUTS = [*LAYOUTS, "hosts"]
 
 
@@ -70,7 +72,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--layouts", nargs="+", choices=ALL_LAYOUTS, default=ALL_LAYOUTS)
     extent = parser.add_mutually_exclusive_group()
-    extent.add_argument("--sample", action="store_true", help="three of the short histories")
+    extent.add_argument("--sample", action="store_true", help="five of the short histories")
     extent.add_argument("--seeds", type=seeds, help="a long history for each, as in 1-25 or 3,7")
     parser.add_argument("--jobs", type=int, default=8, help="histories side by side (default: 8)")
     options = parser.parse_args()

@@ -41,7 +41,7 @@ test-partitions: servers $(TARGET)/runbooks/redis ## Check histories under real 
 	$(AS_ROOT) python3 tests/partitions/run.py $(if $(SEEDS),--seeds $(SEEDS)) $(if $(LAYOUTS),--layouts $(LAYOUTS))
 
 test-partitions-sample: export REDIS_LOCK_MODULE ?= $(DEBUG_MODULE)
-test-partitions-sample: setup-tests build-tests ## Check two such histories under Sentinel and one of a quorum, as root
+test-partitions-sample: setup-tests build-tests ## Check four such histories under Sentinel and one of a quorum, as root
 	$(AS_ROOT) python3 tests/partitions/run.py --sample
 
 test-lifetime: export REDIS_LOCK_MODULE ?= $(DEBUG_MODULE)

@@ -51,6 +51,9 @@ pub(super) fn judge(
                 judge_view(&view, &mut report);
                 if level == Level::Strict {
                     check_down_after(&view, &service, lag_s, &mut report);
+                } else if let Some(primary) = members.first() {
+                    let warning = fence::hasty_sentinel(primary, view.down_after_ms(), &service);
+                    report.warnings.extend(warning);
                 }
                 if !is_same(&view.primary.address(), &named) {
                     report.problems.push(format!(

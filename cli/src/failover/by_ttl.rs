@@ -10,9 +10,10 @@ use crate::deployment::{Info, Server, rights};
 use crate::failure::Result;
 use crate::reply::info_lines;
 
-/// The values of `lock_quiet_reason` after a start and after a promotion.
+/// The values of `lock_quiet_reason` after a start, after a promotion, and after a fence that ended without evidence.
 const STARTED: &str = "1";
 const PROMOTED: &str = "2";
+const UNFENCED: &str = "5";
 
 /// The replication id of an old primary that has no proof, read just before the failover while it was not paused.
 pub(super) struct History(String);
@@ -59,7 +60,10 @@ fn is_quorum_node(old: &mut Server) -> bool {
 /// Whether the primary `old` has no `lock.max-ttl`, and is paused only because it may lack locks. A failover then does
 /// no harm beyond a new pause. Any other cause means that it may have been replaced already.
 pub(super) fn is_paused(old: &mut Server, info: &Info) -> Result<bool> {
-    let may_lack_locks = matches!(info.field("lock_quiet_reason"), STARTED | PROMOTED);
+    let may_lack_locks = matches!(
+        info.field("lock_quiet_reason"),
+        STARTED | PROMOTED | UNFENCED
+    );
     Ok(may_lack_locks && Quiet::of(old)? != Quiet::Fixed)
 }
 
@@ -86,7 +90,7 @@ pub(super) fn warn_of_pause(
     }
     for cause in causes {
         checks.warn(format!(
-            "after the failover, {} will make each new lock wait for about its TTL: {cause}",
+            "after the failover, {} will make each new lock wait for about its TTL, and normally for at least 30s: {cause}",
             new.node
         ));
     }

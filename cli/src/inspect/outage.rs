@@ -3,14 +3,14 @@
 //! The check uses `LOCK.DOCTOR`, because the counters in `INFO lock` miss some refusals: the server sends errors such
 //! as `NOREPLICAS` before the module sees the request.
 
+use super::snapshot::Snapshot;
 use crate::connect::Connection;
 use crate::failure::Result;
 use crate::reply::{items, text};
 use redis::{Value, cmd};
-use std::collections::BTreeMap;
 
-/// The start of the line in which `LOCK.DOCTOR` reports an outage.
-const PREFIX: &str = "This server grants no locks now: ";
+/// The start of the line in which `LOCK.DOCTOR` reports an outage. The affected TTLs can follow, and then " now: ".
+const PREFIX: &str = "This server grants no locks";
 
 /// The reason that `LOCK.DOCTOR` gives on a replica for not granting locks. That is normal for a replica, so it is not
 /// reported as an outage.
@@ -28,22 +28,22 @@ impl OutageCheck {
     pub(super) fn run(
         &mut self,
         server: &mut Connection,
-        rates: &BTreeMap<String, f64>,
+        snapshot: &Snapshot,
     ) -> Result<Option<String>> {
-        // A server that is granting locks has no outage, so skip `LOCK.DOCTOR` then. That command is costly, because it
-        // reads the configuration files.
+        // A server that is granting locks has no outage, unless it is quiet for longer TTLs. Skip `LOCK.DOCTOR` then,
+        // which is costly, because it reads the configuration files.
         let is_granting = ["grants", "handovers", "votes"]
             .iter()
-            .any(|name| rates.get(*name).is_some_and(|rate| *rate > 0.0));
-        if is_granting || self.is_denied {
+            .any(|name| snapshot.rates.get(*name).is_some_and(|rate| *rate > 0.0));
+        if is_granting && snapshot.figure("quiet_reason").unwrap_or(0) == 0 || self.is_denied {
             return Ok(None);
         }
         let reply = server.send(&cmd("LOCK.DOCTOR"))?;
         self.is_denied = matches!(&reply, Value::ServerError(error) if error.code() == "NOPERM");
         Ok(items(&reply).iter().filter_map(text).find_map(|line| {
-            let cause = line.strip_prefix(PREFIX)?;
+            let (locks, cause) = line.strip_prefix(PREFIX)?.split_once(" now: ")?;
             (!cause.starts_with(REPLICA))
-                .then(|| format!("{} grants no locks: {cause}", server.node))
+                .then(|| format!("{} grants no locks{locks}: {cause}", server.node))
         }))
     }
 }

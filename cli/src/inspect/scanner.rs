@@ -87,9 +87,7 @@ impl Scanner {
         if search.with_activity {
             known.extend(pass.read_activity()?);
             pass.snapshot.rates = self.rates(&pass.snapshot.figures);
-            let outage = self
-                .outage_check
-                .run(&mut pass.server, &pass.snapshot.rates)?;
+            let outage = self.outage_check.run(&mut pass.server, &pass.snapshot)?;
             pass.snapshot.outages.extend(outage);
         } else {
             pass.snapshot.part = Part::read(&mut pass.server)?;

@@ -202,6 +202,18 @@ on_servers! {
         assert_eq!(report["crash"]["no_grants_ms"], 45_302, "{report}");
     }
 
+    fn doctor_warns_of_a_sentinel_that_is_quicker_than_the_fence(flavour) needs(replicaof, own_config) {
+        let primary = Server::build(flavour).without_follower().start();
+        let replica = Server::build(flavour).without_follower().replica_of(&primary).start();
+        let sentinels = Sentinels::watch(flavour, primary.port(), &[replica.port()]);
+        for (ms, warns) in [(4_999, true), (5_000, false)] {
+            sentinels.find_down_after(ms);
+            let output = redis_lock_at(&urls([sentinels.ports()[0]]), "doctor --best-effort").output().unwrap();
+            let text = String::from_utf8(output.stdout).unwrap();
+            assert_eq!(text.contains("down-after-milliseconds 5000"), warns, "{text}");
+        }
+    }
+
     fn doctor_warns_if_one_host_has_a_replica_and_most_sentinels(flavour) needs(replicaof, own_config) {
         let primary = Server::build(flavour).without_follower().config("bind", "127.0.0.1 127.0.0.2").start();
         let replica = Server::build(flavour).without_follower().replica_of(&primary).start();

@@ -116,6 +116,14 @@ on_servers! {
         }
     }
 
+    fn top_names_the_cause_of_a_pause_and_the_ttls_that_come_first(flavour) needs(own_config, replicaof) {
+        let server = Server::build(flavour).without_follower().config("lock.failover-quiet", "600000").start();
+        server.raw().pipeline(["REPLICAOF 127.0.0.1 1", "REPLICAOF NO ONE"]);
+        let top = redis_lock(&server, "top --once").succeeds();
+        assert!(has_line(&top, &["grants no locks: ", "it was promoted", "A TTL of up to 30000 ms is granted in"]), "{top}");
+        assert!(!top.contains("PROOF"), "{top}");
+    }
+
     fn a_removed_node_among_the_urls_is_skipped(flavour) needs(own_config) {
         let node = || {
             let server = Server::build(flavour).without_follower().config("cluster-enabled", "yes");

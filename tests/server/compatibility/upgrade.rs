@@ -1,4 +1,4 @@
-//! A quorum of the last release is upgraded node by node, and then rolled back. Its settings and ACL stay unchanged.
+//! A quorum or shard of the last release is upgraded server by server. Its settings and ACL stay unchanged.
 
 use std::fs;
 use std::sync::Mutex;
@@ -90,6 +90,35 @@ on_every_server! {
         let stopped = server.shutdown();
         replace_modules(&stopped, &old, &new);
         assert_eq!(stopped.start().call(("LOCK.RENEW", "k", "bob", LONG, "TOKEN", second)), 1);
+    }
+
+    fn a_shard_is_upgraded_server_by_server_without_a_pause_or_a_lost_lock(flavour) needs(last_release, replicaof, own_config) {
+        let (old, new) = (last_modules(), current_modules());
+        let build = || with_last_release(flavour).without_follower().config("appendfsync", "everysec");
+        let upgrade = |server: Server| {
+            let stopped = server.shutdown();
+            replace_modules(&stopped, &old, &new);
+            stopped.start()
+        };
+        for fails_over in [false, true] {
+            let primary = build().start();
+            let replica = build().replica_of(&primary).start();
+            let token = primary.call(("LOCK.ACQUIRE", "k", "alice", 60_000)).as_int();
+            let replica = upgrade(replica);
+            replica.wait_in_sync_with(&primary);
+            let (primary, _replica) = if fails_over {
+                wait_until("the failover to begin", || primary.call("FAILOVER") == "OK");
+                wait_until("the failover to end", || primary.is_linked());
+                assert_eq!(primary.call("CONFIG REWRITE"), "OK");
+                (replica, upgrade(primary))
+            } else {
+                let primary = upgrade(primary);
+                replica.wait_in_sync_with(&primary);
+                (primary, replica)
+            };
+            assert_eq!(primary.call(("LOCK.RENEW", "k", "alice", 60_000, "TOKEN", token)), 1);
+            assert!(primary.call(("LOCK.ACQUIRE", "free", "bob", 60_000)).as_int() > token);
+        }
     }
 
     fn a_quorum_is_upgraded_and_rolled_back_node_by_node(flavour) needs(last_release, plaintext) {

@@ -10,7 +10,7 @@ use testkit::{
 };
 
 /// The fields of `INFO lock`, without `version` and the buckets of histograms.
-const FIELDS: [&str; 48] = [
+const FIELDS: [&str; 49] = [
     "contended_keys",
     "deadlocks",
     "evicted_locks",
@@ -31,6 +31,7 @@ const FIELDS: [&str; 48] = [
     "node_waiters",
     "oldest_wait_ms",
     "queue_full",
+    "quiet_above_ttl_ms",
     "quiet_ms",
     "quiet_reason",
     "quorum_votes_in_ms",
@@ -788,7 +789,7 @@ on_every_server! {
         let unseen: Vec<&str> = FIELDS.into_iter().filter(|field| !is_seen(field)).collect();
         // No step above changes these fields. They need conditions such as an eviction or a failover, which other tests
         // set up.
-        assert_eq!(unseen, ["evicted_locks", "held_back_ms", "quiet_ms", "quiet_reason", "quorum_votes_in_ms", "request_window_ms"]);
+        assert_eq!(unseen, ["evicted_locks", "held_back_ms", "quiet_above_ttl_ms", "quiet_ms", "quiet_reason", "quorum_votes_in_ms", "request_window_ms"]);
     }
 
     fn lock_section_appears_in_info_modules_and_everything_but_not_default(flavour) {

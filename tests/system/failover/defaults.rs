@@ -3,6 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::shards;
 use super::site::{Site, ask, eventually, field};
 use testkit::{
     Flavour, Reply, Sentinels, Server, on_every_server, on_servers, wait_for, wait_until,
@@ -15,6 +16,7 @@ const FENCE_DELAY: Duration = Duration::from_secs(8);
 
 const STALLED: &str = "4";
 const FENCED: &str = "6";
+const LOST_REPLICA: &str = "7";
 
 fn ok(server: &Server, command: &str) {
     assert_eq!(server.call(command), "OK", "{command}");
@@ -46,6 +48,34 @@ fn is_paused(server: &Server) -> bool {
     server.info_number("lock", "lock_quiet_ms") > 0
 }
 
+/// How long `server` says that a new lock of `ttl` must wait after its promotion.
+fn wait_ms(server: &Server, ttl: i64) -> i64 {
+    let reply = server.call(("LOCK.ACQUIRE", "free", "b", ttl));
+    assert!(
+        reply.as_text().contains("since it was promoted"),
+        "{reply:?}"
+    );
+    reply.as_text().split(' ').nth(1).unwrap().parse().unwrap()
+}
+
+/// Waits until `server` has had three rounds of hellos, and so knows all Sentinels.
+fn wait_for_hellos(server: &Server) {
+    let count = || {
+        server
+            .info("commandstats")
+            .get("cmdstat_publish")
+            .map_or(0, |line| {
+                line.split(['=', ','])
+                    .nth(1)
+                    .unwrap()
+                    .parse::<u64>()
+                    .unwrap()
+            })
+    };
+    let before = count();
+    eventually("the hellos", || count() >= before + 9);
+}
+
 /// Waits until `server` refuses a renewal of `held`, and checks that it names `cause` wherever an operator looks.
 fn wait_for_fence(server: &Server, cause: &str) {
     let is_fenced =
@@ -63,7 +93,7 @@ fn assert_no_fence(server: &Server, mut meanwhile: impl FnMut()) {
     let start = Instant::now();
     eventually("the time of a fence", || {
         meanwhile();
-        assert_eq!(server.call("LOCK.RENEW held a 600000"), 1);
+        assert_eq!(server.call("LOCK.RENEW held a 60000"), 1);
         start.elapsed() > FENCE_DELAY
     });
 }
@@ -77,15 +107,17 @@ fn site(flavour: Flavour, settings: &[(&str, String)]) -> Site<1> {
             .as_int()
             > 0
     );
+    wait_for_hellos(&site.primary.server);
     site
 }
 
 on_every_server! {
-    fn promoted_server_grants_each_lock_after_its_own_ttl_while_holders_go_on(flavour) needs(replicaof, plaintext) {
+    fn promoted_server_grants_after_its_pause_while_holders_go_on(flavour) needs(replicaof, plaintext) {
         let (_old, new) = pair(flavour);
+        ok(&new, "CONFIG SET lock.failover-quiet 500");
         let before = Instant::now();
         ok(&new, "REPLICAOF NO ONE");
-        let waiters = ["LOCK.ACQUIRE one b 500 BLOCK 0", "LOCK.MACQUIRE 2 two three b 500 BLOCK 0"].map(|request| {
+        let waiters = ["LOCK.ACQUIRE one b 20 BLOCK 0", "LOCK.MACQUIRE 2 two three b 86400000 BLOCK 0"].map(|request| {
             let mut waiter = new.raw();
             waiter.send(request);
             waiter
@@ -93,18 +125,51 @@ on_every_server! {
         assert_eq!(new.call("LOCK.RENEW held a 600000"), 1);
         assert_eq!(new.call("LOCK.RELEASE held a"), 1);
         ok(&new, "SET data 1");
-        assert!(format!("{:?}", new.call("LOCK.DOCTOR")).contains("a shorter TTL is granted sooner"));
 
-        eventually("the grants", || new.info_number("lock", "lock_handovers") == 3);
+        eventually("a grant", || new.info_number("lock", "lock_handovers") > 0);
         assert!(before.elapsed() > MARGIN + Duration::from_millis(500));
         for mut waiter in waiters {
             assert!(waiter.read().as_int() > 0);
         }
-        // The lease of 1 ms is the probe of `redis-lock run`.
-        for ttl in [1, 50_000, 86_400_000] {
-            assert_eq!(new.call(("LOCK.ACQUIRE", "free", "b", ttl)).error_code(), Some("QUIET"), "{ttl}");
+    }
+
+    fn pause_covers_the_longest_lease_in_use_and_the_rivals_own(flavour) needs(replicaof, plaintext) {
+        for (in_use, floor) in [(5_000, 30_000), (45_000, 45_000)] {
+            let (old, new) = pair(flavour);
+            assert!(old.call(("LOCK.ACQUIRE", "usual", "a", in_use)).as_int() > 0);
+            wait_until("the news", || in_use < floor || new.call("CLIENT LIST TYPE master").as_text().contains("lease-45000"));
+            ok(&new, "REPLICAOF NO ONE");
+            // The lease of 1 ms is the probe of `redis-lock run`.
+            let [longest, probe, own, short] = [86_400_000, 1, 50_000, 2].map(|ttl| (ttl, wait_ms(&new, ttl)));
+            let first = format!("A TTL of up to {floor} ms is granted in");
+            assert!(format!("{:?}", new.call("LOCK.DOCTOR")).contains(&first));
+            for ((ttl, ms), lease) in [(longest, 60_000), (probe, 60_000), (own, 50_000), (short, floor)] {
+                let whole = 7_002 + lease * 101 / 100;
+                assert!((whole - 4_000..=whole).contains(&ms), "{ms} ms for a TTL of {ttl}");
+            }
         }
-        assert!(new.info_number("lock", "lock_quiet_ms") < 60_603);
+    }
+
+    fn replica_remembers_the_longest_lease_through_a_restart(flavour) needs(replicaof, plaintext) {
+        let (old, new) = pair(flavour);
+        assert!(old.call("LOCK.ACQUIRE usual a 45000").as_int() > 0);
+        wait_until("the journal's header", || new.info_number("lock", "lock_journal_bytes") > 0);
+        old.kill();
+        let new = new.restart();
+        ok(&new, "REPLICAOF NO ONE");
+        let report = format!("{:?}", new.call("LOCK.DOCTOR"));
+        assert!(report.contains("A TTL of up to 45000 ms") && !report.contains("PROOF"), "{report}");
+    }
+
+    fn doctor_notes_leases_that_a_failover_does_not_cover(flavour) needs(replicaof, plaintext) {
+        let has_note = |server: &Server| format!("{:?}", server.call("LOCK.DOCTOR")).contains("Leases of 600000 ms are in use");
+        let primary = Server::build(flavour).without_follower().start();
+        assert!(primary.call("LOCK.ACQUIRE held a 600000").as_int() > 0);
+        assert!(!has_note(&primary));
+        let _replica = replica_of(&primary);
+        wait_until("the note", || has_note(&primary));
+        ok(&primary, "CONFIG SET lock.failover-quiet 600000");
+        assert!(!has_note(&primary));
     }
 
     fn failover_command_costs_no_pause(flavour) needs(replicaof, plaintext) {
@@ -172,20 +237,16 @@ on_every_server! {
         }
     }
 
-    fn first_primary_and_a_server_without_failover_quiet_do_not_pause(flavour) needs(replicaof, plaintext) {
-        let first = Server::build(flavour).without_follower().start();
-        ok(&first, "REPLICAOF 127.0.0.1 1");
-        ok(&first, "REPLICAOF NO ONE");
-        assert!(!is_paused(&first));
-
-        let second = replica_of(&first);
-        ok(&second, "REPLICAOF NO ONE");
-        assert!(is_paused(&second));
-        ok(&second, "CONFIG SET lock.failover-quiet 0");
-        assert!(!is_paused(&second));
-        ok(&second, "REPLICAOF 127.0.0.1 1");
-        ok(&second, "REPLICAOF NO ONE");
-        assert!(!is_paused(&second));
+    fn empty_replica_pauses_after_its_promotion_unless_failover_quiet_is_0(flavour) needs(replicaof, plaintext) {
+        let server = Server::build(flavour).without_follower().start();
+        ok(&server, "REPLICAOF 127.0.0.1 1");
+        ok(&server, "REPLICAOF NO ONE");
+        assert!(is_paused(&server));
+        ok(&server, "CONFIG SET lock.failover-quiet 0");
+        assert!(!is_paused(&server));
+        ok(&server, "REPLICAOF 127.0.0.1 1");
+        ok(&server, "REPLICAOF NO ONE");
+        assert!(!is_paused(&server));
     }
 
     fn primary_is_fenced_when_a_sentinel_names_its_successor(flavour) needs(replicaof, plaintext) {
@@ -194,10 +255,11 @@ on_every_server! {
             assert!(old.call("LOCK.ACQUIRE held a 600000").as_int() > 0);
             let new = Server::build(flavour).without_follower().config("replica-announce-ip", host).replica_of(&old).start();
             let sentinels = Sentinels::watch(flavour, old.port(), &[new.port()]);
+            wait_for_hellos(&old);
             // Sentinel demotes the old primary after four of these periods.
             sentinels.debug("PUBLISH-PERIOD 3000");
             sentinels.fail_over(old.port());
-            wait_for_fence(&old, "a Sentinel names one of its replicas");
+            wait_for_fence(&old, "the Sentinels name another primary");
         }
     }
 
@@ -218,9 +280,54 @@ on_servers! {
         let site = site(flavour, &[]);
         let primary = &site.primary.server;
         site.primary.network.cut_off_from_all_but(&[]);
-        wait_for_fence(primary, "neither a replica nor most Sentinels");
+        wait_for_fence(primary, "neither all its replicas nor most Sentinels");
         site.primary.network.heal();
         eventually("a grant", || primary.call("LOCK.ACQUIRE free b 600000").error_code().is_none());
+    }
+
+    fn fenced_primary_pauses_when_it_is_given_its_role_back(flavour) needs(replicaof, plaintext) {
+        let site = site(flavour, &[]);
+        let primary = &site.primary.server;
+        ok(primary, "REPLICAOF NO ONE");
+        assert_eq!(primary.call("LOCK.RENEW held a 600000"), 1);
+        assert!(!is_paused(primary));
+        site.primary.network.cut_off_from_all_but(&[]);
+        wait_for_fence(primary, "neither all its replicas nor most Sentinels");
+        ok(primary, "replicaof no one");
+        wait_until("the pause", || primary.log().contains("it was fenced, and another primary may have granted"));
+        assert!(primary.info_number("lock", "lock_quiet_ms") > 50_000);
+    }
+
+    fn restarted_primary_serves_once_the_sentinels_confirm_its_term(flavour) needs(replicaof, plaintext) {
+        let Site { sentinels: _sentinels, primary, replicas: [replica] } = site(flavour, &[]);
+        replica.server.kill();
+        primary.network.cut_off_from_all_but(&[]);
+        let server = primary.server.restart();
+        let reply = server.call("LOCK.RENEW held a 600000");
+        assert!(reply.as_text().contains("this server may have been replaced"), "{reply:?}");
+        primary.network.heal();
+        eventually("a grant", || server.call("LOCK.ACQUIRE free b 30000").error_code().is_none());
+        assert!(!server.log().contains("it was fenced"), "{}", server.log());
+    }
+
+    fn long_leases_wait_for_seconds_after_the_loss_of_a_replica(flavour) needs(replicaof, plaintext) {
+        let Site { sentinels: _sentinels, primary, replicas: [replica] } = site(flavour, &[]);
+        let (server, mut waiter) = (&primary.server, primary.server.raw());
+        let mut client = server.raw();
+        replica.server.kill();
+        wait_until("the loss", || field(server, "lock_quiet_reason") == LOST_REPLICA);
+        let replies = client.pipeline([
+            "LOCK.ACQUIRE long b 60001",
+            "LOCK.RENEW held a 600000",
+            "LOCK.ACQUIRE short b 60000",
+            "INFO lock",
+            "LOCK.DOCTOR",
+        ]);
+        assert_eq!((replies[0].error_code(), replies[1].error_code()), (Some("QUIET"), Some("NOREPLICAS")));
+        assert!(replies[2].as_int() > 0);
+        assert!(replies[3].as_text().contains("lock_quiet_above_ttl_ms:60000"));
+        assert!(format!("{:?}", replies[4]).contains("grants no locks with a TTL above 60000 ms now: "));
+        assert!(waiter.call("LOCK.ACQUIRE long b 60001 BLOCK 0").as_int() > 0);
     }
 
     fn dead_replica_and_refused_hellos_raise_no_fence(flavour) needs(replicaof, plaintext) {
@@ -233,6 +340,21 @@ on_servers! {
         assert_no_fence(&primary.server, || {
             assert_eq!(guest.call(("PUBLISH", "__sentinel__:hello", &forged)).error_code(), Some("NOPERM"));
         });
+    }
+
+    fn restarted_primary_of_a_cluster_grants_nothing_until_it_hears_the_others(flavour) needs(replicaof, plaintext) {
+        let [mut shard, second, third] = shards::start([2, 1, 1], || Server::build(flavour).without_follower());
+        let (replica, primary) = (shard.remove(1), shard.remove(0));
+        wait_until("the journal's header", || primary.info_number("lock", "lock_journal_bytes") > 0);
+        replica.kill();
+        let frozen = [second[0].pause(), third[0].pause()];
+        let primary = primary.restart();
+        let refusal = wait_for("the node to accept writes", || {
+            Some(primary.call("LOCK.ACQUIRE k a 30000")).filter(|reply| reply.error_code() != Some("CLUSTERDOWN"))
+        });
+        assert!(refusal.as_text().contains("it has restarted"), "{refusal:?}");
+        drop(frozen);
+        eventually("a grant", || primary.call("LOCK.ACQUIRE k a 30000").error_code().is_none());
     }
 
     fn cut_raises_no_fence_without_failover_quiet(flavour) needs(replicaof, plaintext) {

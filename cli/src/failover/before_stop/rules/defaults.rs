@@ -5,14 +5,8 @@
 //! to its replicas, as it would without the hook.
 
 use super::together::GATHERING;
-use super::{
-    Layout, Obstacle, Primary, Progress, Replica, Report, Sentinel, Step, TIME_FOR_CHECKS,
-};
+use super::{Layout, Obstacle, Primary, Progress, Replica, Report, Step, TIME_FOR_CHECKS};
 use std::time::Duration;
-
-/// Sentinel reads the primary's `INFO` every 10 seconds. From this age on, the next read comes 2 seconds before a
-/// primary that loses a replica now would give up on the hellos.
-const SAFE_INFO_AGE: Duration = Duration::from_secs(7);
 
 pub(super) fn as_primary(report: &Report, progress: &Progress) -> Option<Step> {
     if report.needed > 0 {
@@ -47,13 +41,12 @@ pub(super) fn as_replica(report: &Report, progress: &Progress) -> Option<Step> {
 /// Whether a primary that stays could raise its fence if a replica left now.
 ///
 /// A Sentinel of Valkey 9 that has read the old primary's `INFO` during a `FAILOVER` sends the new primary no hellos
-/// until its next read. The primary cannot tell that silence from a network cut, so the replica has to outwait it.
+/// until its next read, within 10 seconds. The primary cannot tell that silence from a network cut, so the replica has to outwait it.
 pub(super) fn may_fence_primary(report: &Report, primary: &Primary, progress: &Progress) -> bool {
-    let may_be_mute = |one: &Sentinel| one.old_info_age.is_some_and(|age| age < SAFE_INFO_AGE);
     report.needed == 0
         && !primary.mark.has_hook()
         && !progress.time_to_begin.is_zero()
-        && report.sentinels().iter().any(may_be_mute)
+        && report.sentinels().iter().any(|one| one.may_be_mute)
 }
 
 /// The part of the primary's quiet time that delays a failover. Without `min-replicas-to-write`, one that cannot be
