@@ -110,12 +110,15 @@ fn errors_of_a_replaced_primary(flavour: Flavour) -> Vec<Reply> {
     });
     let _frozen = replica.pause();
     let mut sentinel = primary.raw();
-    sentinel.call("CLIENT SETNAME sentinel-1-pubsub");
     sentinel.call("SUBSCRIBE __sentinel__:hello");
-    let hello = format!("127.0.0.1,26379,1,1,shard,127.0.0.1,{},1", replica.port());
+    let mut epoch = 0;
     let acquire = || primary.call("LOCK.RACQUIRE k alice 1000");
     wait_until("the fence", || {
-        primary.call(format!("PUBLISH __sentinel__:hello {hello}"));
+        // The first epoch that the primary hears is its own.
+        epoch += 1;
+        primary.call(format!(
+            "PUBLISH __sentinel__:hello 127.0.0.1,26379,1,1,shard,127.0.0.1,1,{epoch}"
+        ));
         acquire().error_code().is_some()
     });
     vec![acquire()]

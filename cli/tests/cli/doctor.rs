@@ -193,13 +193,13 @@ on_servers! {
         assert!((30_000..=37_302).contains(&left), "{left}");
     }
 
-    fn doctor_forecasts_the_longer_pause_of_a_restart_while_the_replica_is_down(flavour) needs(replicaof, own_config) {
+    fn doctor_forecasts_only_the_journals_pause_for_a_restart_under_sentinel_while_the_replica_is_down(flavour) needs(replicaof, own_config) {
         let primary = Server::build(flavour).without_follower().start();
         let replica = Server::build(flavour).without_follower().replica_of(&primary).start();
         let sentinels = Sentinels::watch(flavour, primary.port(), &[replica.port()]);
         drop(replica);
         let report = redis_lock_at(&urls([sentinels.ports()[0]]), "doctor --best-effort --json").json(1);
-        assert_eq!(report["crash"]["no_grants_ms"], 45_302, "{report}");
+        assert_eq!(report["crash"]["no_grants_ms"], 30_302, "{report}");
     }
 
     fn doctor_warns_of_a_sentinel_that_is_quicker_than_the_fence(flavour) needs(replicaof, own_config) {

@@ -64,12 +64,12 @@ impl ReplicationStream {
         }
     }
 
-    /// Like [`Self::until_marker`], without `SELECT`, `PING` and `REPLCONF`.
+    /// Like [`Self::until_marker`], without `SELECT`, `PING`, `REPLCONF` and the `CLIENT SETNAME` of a primary's mark.
     pub fn writes(&mut self, server: &Server) -> Vec<Words> {
         let mut commands = self.until_marker(server);
         commands.retain(|command| {
             let name = command.text(0).to_ascii_uppercase();
-            !matches!(name.as_str(), "SELECT" | "PING" | "REPLCONF")
+            !matches!(name.as_str(), "SELECT" | "PING" | "REPLCONF" | "CLIENT")
         });
         commands
     }

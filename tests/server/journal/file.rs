@@ -141,7 +141,7 @@ on_every_server! {
         hold(&successor, "replicated");
         wait_until("the link", || server.is_linked());
         server.wait_in_sync_with(&successor);
-        assert_keeps_none(&server, REPLICA, "a replica keeps no journal");
+        assert_keeps_none(&server, REPLICA, "a replica keeps no locks in a journal");
 
         assert_eq!(server.call("REPLICAOF NO ONE"), "OK");
         wait_until("a journal", || journal_field(&server, "bytes") > 0);

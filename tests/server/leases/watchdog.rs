@@ -814,6 +814,8 @@ on_every_server! {
         let deadline = server.deadline("k");
         let server = server.restart();
         assert_eq!(replica.call("REPLICAOF NO ONE"), "OK");
+        // The restarted primary would wait for its replica.
+        assert_eq!(server.call("LOCK.QUIET END"), "OK");
         for server in [server, replica] {
             assert_eq!((watchdogs(&server), server.deadline("k")), (0, deadline));
             let mut holder = server.raw();

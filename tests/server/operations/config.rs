@@ -333,6 +333,7 @@ on_every_server! {
         assert_eq!(replica.call("LOCK.QUIET END"), "OK");
         install(&version_before(), &libraries[0]);
         let primary = primary.restart();
+        assert_eq!(primary.call("LOCK.QUIET END"), "OK");
         for server in [&replica, &primary] {
             check_inherited_permits(server, token);
             // The permits are free again when their lease ends.

@@ -244,7 +244,7 @@ fn next_write(stream: &mut ReplicationStream) -> Words {
         let command = stream.read();
         // The server sends its heartbeat as `ping`.
         let name = command.text(0).to_ascii_uppercase();
-        (!matches!(name.as_str(), "PING" | "SELECT" | "MULTI")).then_some(command)
+        (!matches!(name.as_str(), "PING" | "SELECT" | "MULTI" | "CLIENT")).then_some(command)
     })
 }
 

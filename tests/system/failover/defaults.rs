@@ -151,7 +151,9 @@ on_every_server! {
     }
 
     fn replica_remembers_the_longest_lease_through_a_restart(flavour) needs(replicaof, plaintext) {
-        let (old, new) = pair(flavour);
+        let [old, new] = [(); 2].map(|()| Server::build(flavour).without_follower().start());
+        ok(&new, &format!("REPLICAOF 127.0.0.1 {}", old.port()));
+        ok(&new, "CONFIG REWRITE");
         assert!(old.call("LOCK.ACQUIRE usual a 45000").as_int() > 0);
         wait_until("the journal's header", || new.info_number("lock", "lock_journal_bytes") > 0);
         old.kill();
@@ -294,8 +296,10 @@ on_servers! {
         site.primary.network.cut_off_from_all_but(&[]);
         wait_for_fence(primary, "neither all its replicas nor most Sentinels");
         ok(primary, "replicaof no one");
-        wait_until("the pause", || primary.log().contains("it was fenced, and another primary may have granted"));
         assert!(primary.info_number("lock", "lock_quiet_ms") > 50_000);
+        site.primary.network.heal();
+        eventually("the fence to end", || primary.log().contains("it was fenced, and another primary may have granted"));
+        assert_eq!(primary.call("LOCK.RENEW held a 600000"), 1);
     }
 
     fn restarted_primary_serves_once_the_sentinels_confirm_its_term(flavour) needs(replicaof, plaintext) {

@@ -180,17 +180,18 @@ mod tests {
     }
     use Fate::{ClosedAt, RenewedAt};
 
-    /// Simulates a watched lease that starts at time 0, and returns when it was first renewed or its connection was
-    /// closed. The primary runs only at the times in `runs`, in milliseconds. At `confirmed_at`, its replicas confirm
-    /// that they still follow it.
-    fn fate(runs: impl IntoIterator<Item = u64>, confirmed_at: u64) -> Option<Fate> {
-        let at = |ms| Now {
+    fn at(ms: u64) -> Now {
+        Now {
             wall: UnixMicros(ms * 1_000),
             monotonic: MonotonicMillis(ms).as_micros(),
-        };
+        }
+    }
+
+    /// An engine with a watched lease that starts at time 0.
+    fn watching(ttl_ms: u64) -> (Engine<Nobody>, MemoryKeyspace) {
         let (mut engine, mut keys) = (Engine::<Nobody>::default(), MemoryKeyspace::default());
         let owner = Owner::new(b"o").expect("in range");
-        let (ttl, deadline) = (Ttl::clamped(TTL), Deadline(TTL.cast_signed()));
+        let (ttl, deadline) = (Ttl::clamped(ttl_ms), Deadline(ttl_ms.cast_signed()));
         keys.store_grant(
             LOCK,
             owner,
@@ -202,6 +203,14 @@ mod tests {
         let watch = Watch::new(owner.into(), Token::MIN, ttl, Permits::ONE, user);
         engine.watches.limits.max_hold_ms = u64::MAX;
         (engine.watches).start(LOCK.into(), ClientId(1), watch, MonotonicMillis(0));
+        (engine, keys)
+    }
+
+    /// Simulates a watched lease that starts at time 0, and returns when it was first renewed or its connection was
+    /// closed. The primary runs only at the times in `runs`, in milliseconds. At `confirmed_at`, its replicas confirm
+    /// that they still follow it.
+    fn fate(runs: impl IntoIterator<Item = u64>, confirmed_at: u64) -> Option<Fate> {
+        let (mut engine, mut keys) = watching(TTL);
         gates::strict_turn(&mut engine.gate, at(0));
         runs.into_iter().find_map(|ms| {
             // Renew before the heartbeat, because on a real server the module's timer can fire before the cron.
@@ -232,6 +241,19 @@ mod tests {
         ] {
             let seen = fate(wakes_at..2 * TTL, confirmed_at);
             assert_eq!(seen, Some(expected), "{wakes_at}, {confirmed_at}");
+        }
+    }
+
+    #[test]
+    fn watchdog_renews_no_lease_above_the_cap_just_after_the_loss_of_a_replica() {
+        for (ttl_ms, renewals) in [(60_000, 1), (60_003, 0)] {
+            let ((mut engine, mut keys), now) = (watching(ttl_ms), at(ttl_ms / 3));
+            gates::lose_replica(&mut engine.gate, now);
+            engine.renew_watched(&mut keys, now);
+            assert_eq!(
+                (engine.stats.watchdog_renewals, keys.disconnected.len()),
+                (renewals, 0)
+            );
         }
     }
 

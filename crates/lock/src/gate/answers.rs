@@ -81,8 +81,10 @@ impl Gate {
         longer(wait, stall)
     }
 
+    /// With `lock.max-ttl`, a successor's quiet time covers every lease.
     fn bars(&self, ttl: Option<Ttl>) -> bool {
         self.fence.bars_long_leases()
+            && self.settings.pauses_by_ttl()
             && ttl.is_some_and(|ttl| ttl.millis() > self.settings.failover_quiet_ms)
     }
 
@@ -173,7 +175,7 @@ impl Gate {
                 let first = first.map(|ms| (ms, self.left_ms(Some(Ttl::clamped(ms)), now)));
                 status.first = first.filter(|(_, ms)| (1..all_ms).contains(ms));
             }
-            (None, None) if self.fence.bars_long_leases() => {
+            (None, None) if self.fence.bars_long_leases() && self.settings.pauses_by_ttl() => {
                 status.granted_ttl_ms = self.settings.failover_quiet_ms;
             }
             (None, None) => return None,

@@ -179,6 +179,18 @@ fn lost_replica_bars_only_renewals_above_the_cap() {
 }
 
 #[test]
+fn lost_replica_bars_no_lease_that_max_ttl_covers() {
+    let mut gate = Gate::default();
+    gates::lose_replica(&mut gate, at(0));
+    gate.configure(Settings {
+        max_ttl_quiet_ms: 100_000,
+        ..DEFAULTS
+    });
+    assert_eq!(gate.check_renewal(Ttl::clamped(60_001), at(0)), Ok(()));
+    assert_eq!(gate.status(at(0)), None);
+}
+
+#[test]
 fn replicas_are_told_of_a_covered_lease_above_the_usual_one_for_at_least_a_day() {
     let mut gate = gate(DEFAULTS);
     let mut mark_after = |ttl, ms| {
