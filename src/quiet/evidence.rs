@@ -41,7 +41,7 @@ impl Surroundings for Server<'_> {
 /// Reads `CLUSTER NODES`. Only primaries with slots vote. If there are none, nobody can be elected.
 fn most_primaries_heard_at(nodes: &str, now: UnixMillis) -> UnixMillis {
     let heard_at = |line: &str| match *line.splitn(9, ' ').collect::<Vec<_>>() {
-        [_, _, flags, .., _slots] if flags.starts_with("myself,master") => Some(now),
+        [_, _, flags, _, _, _, _, _, _slots] if flags.starts_with("myself,master") => Some(now),
         [_, _, _, _, _, pong, _, _, _slots] => pong.parse().ok().map(UnixMillis),
         _ => None,
     };
