@@ -2,7 +2,7 @@
 
 use super::state::Journal;
 use crate::clock::wall_clock;
-use lock::fence::TokenGenerator;
+use lock::token::TokenGenerator;
 use module_api::{Context, info_numbers};
 
 fn last_save_s() -> u64 {
