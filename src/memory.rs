@@ -157,7 +157,7 @@ impl<M: Module> MemoryGuard<M> {
 
 /// Returns the number of writes since the last snapshot, and the number of snapshots. A snapshot resets the write
 /// count, so that count alone cannot show whether anything was written.
-fn read_write_counters() -> [u64; 2] {
+pub(crate) fn read_write_counters() -> [u64; 2] {
     info_numbers(
         c"persistence",
         [c"rdb_changes_since_last_save", c"rdb_saves"],

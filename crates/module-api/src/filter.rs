@@ -76,8 +76,11 @@ struct ForModule<M>(PhantomData<M>);
 
 impl<M: Module> Listener for ForModule<M> {
     fn on_command(command: Incoming<'_>) {
-        if !is_inside_batch() {
-            with_state::<M, _>(|shared| shared.module.on_command(command));
+        if !is_inside_batch()
+            && let Some(Some(script)) =
+                with_state::<M, _>(|shared| shared.module.on_command(command))
+        {
+            command.replace_script(script);
         }
     }
 }

@@ -34,8 +34,8 @@ impl<'f> Incoming<'f> {
 
     /// The argument at `index`, where 0 is the command's name.
     pub fn word(self, index: i32) -> Option<&'f [u8]> {
-        // SAFETY: the command and its arguments are valid until the filter returns. `rename` can free the name earlier,
-        // but its callers keep no slice of the name. An index out of range returns null.
+        // SAFETY: the command and its arguments are valid until the filter returns. `replace` can free one earlier,
+        // but its callers keep no slice of it. An index out of range returns null.
         unsafe {
             let word = NonNull::new(api!(RedisModule_CommandFilterArgGet(self.raw, index)))?;
             Some(Str::from_raw(word.as_ptr()).bytes())
@@ -72,13 +72,25 @@ impl<'f> Incoming<'f> {
 
     /// Replaces the command's name. This invalidates any slice that `word(0)` has returned.
     pub(crate) fn rename(self, name: &[u8]) {
-        let name = ManuallyDrop::new(OwnedStr::new(name));
+        self.replace(0, name);
+    }
+
+    /// Makes a command that [starts a script](Self::starts_script) run `script` instead, with the same keys and arguments.
+    pub(crate) fn replace_script(self, script: &[u8]) {
+        if self.word_count() > 1 {
+            self.rename(b"EVAL");
+            self.replace(1, script);
+        }
+    }
+
+    fn replace(self, index: i32, word: &[u8]) {
+        let word = ManuallyDrop::new(OwnedStr::new(word));
         // SAFETY: the command is valid, and takes ownership of the string.
         unsafe {
             api!(RedisModule_CommandFilterArgReplace(
                 self.raw,
-                0,
-                name.as_str().as_raw()
+                index,
+                word.as_str().as_raw()
             ))
         };
     }

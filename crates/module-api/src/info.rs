@@ -84,3 +84,21 @@ pub fn info_numbers<const N: usize>(section: &CStr, fields: [&CStr; N]) -> [u64;
         numbers
     }
 }
+
+/// Like [`info_numbers`], but reads text, which is empty for a field that is missing.
+pub fn info_texts<const N: usize>(section: &CStr, fields: [&CStr; N]) -> [String; N] {
+    // SAFETY: the context may be null, and the names are NUL-terminated. Each text belongs to `data`, and is copied before
+    // that is freed.
+    unsafe {
+        let data = api!(RedisModule_GetServerInfo(ptr::null_mut(), section.as_ptr()));
+        let texts = fields.map(|field| {
+            let text = api!(RedisModule_ServerInfoGetFieldC(data, field.as_ptr()));
+            if text.is_null() {
+                return String::new();
+            }
+            CStr::from_ptr(text).to_string_lossy().into_owned()
+        });
+        api!(RedisModule_FreeServerInfo(ptr::null_mut(), data));
+        texts
+    }
+}

@@ -4,6 +4,7 @@ mod file;
 mod pauses;
 mod random_crashes;
 mod restoring;
+mod scripts;
 mod snapshots;
 
 use std::fs;

@@ -1,0 +1,124 @@
+//! Keeps a pause from aborting the same script between its writes again and again.
+//!
+//! A script that pops a job and then locks it loses that job if the acquire fails with an error. Answering nil instead
+//! would make a script that drops duplicates drop every message in silence. So the error stays, but such a script is then
+//! refused before it starts. The module API does not tell which script runs, so a command filter tracks that during a
+//! pause.
+
+use crate::error::Error;
+use crate::memory::read_write_counters;
+use foldhash::HashMap;
+use foldhash::quality::RandomState;
+use lock::refusal::Refusal;
+use lock::time::MonotonicMillis;
+use module_api::{Context, Filter, Incoming, Module, info_texts};
+use std::hash::BuildHasher;
+
+/// A filter cannot refuse a command, so this script runs in its place, with the same keys.
+const REFUSAL: &[u8] =
+    b"return redis.error_reply('QUIET this script is refused while new locks are paused, \
+    since the pause has aborted it after a write; see LOCK.DOCTOR')";
+
+/// Bounds the memory for a client that puts its arguments into the text of its scripts.
+const MAX_SCRIPTS: usize = 10_000;
+
+#[derive(Default)]
+pub(crate) struct AbortedScripts {
+    filter: Filter,
+    hasher: RandomState,
+    /// The last command, if it was a script.
+    last: Option<Call>,
+    /// Until when each is refused, by the hash of its text, SHA-1 or function name.
+    refused: HashMap<u64, MonotonicMillis>,
+}
+
+struct Call {
+    script: u64,
+    write_counters: [u64; 2],
+    refusal: Option<RefusalAfterWrite>,
+}
+
+struct RefusalAfterWrite {
+    until: MonotonicMillis,
+    /// Stays the same if the script has caught the error.
+    failed_scripts: u64,
+}
+
+/// How many scripts and functions have ended with an error.
+fn count_failed_scripts() -> u64 {
+    let stats = info_texts(
+        c"commandstats",
+        [c"cmdstat_eval", c"cmdstat_evalsha", c"cmdstat_fcall"],
+    );
+    let figures = stats.iter().flat_map(|line| line.split(','));
+    figures
+        .filter_map(|figure| figure.strip_prefix("failed_calls=")?.parse::<u64>().ok())
+        .sum()
+}
+
+impl AbortedScripts {
+    /// Listens only during a pause, and forgets the scripts at its end. Call it periodically, between commands.
+    pub(crate) fn follow_pause<M: Module>(&mut self, ctx: Context<'_>, is_paused: bool) {
+        if is_paused {
+            self.filter.listen::<M>(ctx);
+        } else if self.filter.is_listening() {
+            self.filter.stop(ctx);
+            (self.last, self.refused) = Default::default();
+        }
+    }
+
+    pub(crate) fn is_listening(&self) -> bool {
+        self.filter.is_listening()
+    }
+
+    /// Notes the error of a lock command that a script has sent.
+    pub(crate) fn on_error(&mut self, error: &Error, now: MonotonicMillis) {
+        let left_ms = match error {
+            Error::Refused(Refusal::Quiet(ms)) => *ms,
+            Error::Refused(Refusal::Fenced(_) | Refusal::Unconfirmed) => u64::MAX,
+            _ => return,
+        };
+        if let Some(call) = self
+            .last
+            .as_mut()
+            .filter(|call| call.write_counters != read_write_counters())
+        {
+            call.refusal = Some(RefusalAfterWrite {
+                until: MonotonicMillis(now.0.saturating_add(left_ms)),
+                failed_scripts: count_failed_scripts(),
+            });
+        }
+    }
+
+    /// Returns the script to run instead, if this one is refused. `is_paused` is asked afresh, since evidence or `LOCK.QUIET END` may have ended the pause early.
+    pub(crate) fn on_command(
+        &mut self,
+        command: Incoming<'_>,
+        is_paused: bool,
+        now: MonotonicMillis,
+    ) -> Option<&'static [u8]> {
+        if let Some(Call {
+            script,
+            refusal: Some(refusal),
+            ..
+        }) = self.last.take()
+            && count_failed_scripts() != refusal.failed_scripts
+            && self.refused.len() < MAX_SCRIPTS
+        {
+            self.refused.insert(script, refusal.until);
+        }
+        if !is_paused || !command.starts_script() {
+            return None;
+        }
+        let script = self.hasher.hash_one(command.word(1));
+        if self.refused.get(&script).is_some_and(|until| now < *until) {
+            return Some(REFUSAL);
+        }
+        self.last = Some(Call {
+            script,
+            write_counters: read_write_counters(),
+            refusal: None,
+        });
+        None
+    }
+}
