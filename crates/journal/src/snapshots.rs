@@ -56,7 +56,7 @@ impl Snapshots {
     pub fn on_ended(&mut self, last_save_s: u64) {
         match self.begun.take() {
             Some(begun) if last_save_s != begun.last_save_s => {
-                self.saved = (begun.mark, begun.mark)
+                self.saved = (begun.mark, begun.mark);
             }
             // A second save within one second leaves no trace, so the disk may have either.
             Some(begun) if last_save_s >= begun.at_s => self.saved.1 = begun.mark,
