@@ -73,6 +73,17 @@ fn errors_of_one_server(flavour: Flavour) -> Vec<Reply> {
     errors
 }
 
+fn errors_after_a_crash(flavour: Flavour) -> Vec<Reply> {
+    let server = Server::build(flavour).without_follower().start();
+    let token = server.call("LOCK.ACQUIRE k alice 600000").as_int();
+    vec![
+        server
+            .kill()
+            .start()
+            .call(("LOCK.GUARD", "k", token, "INCR", "x")),
+    ]
+}
+
 fn errors_with_a_replica(flavour: Flavour) -> Vec<Reply> {
     let primary = Server::build(flavour)
         .without_follower()
@@ -123,7 +134,7 @@ fn errors_of_a_replaced_primary(flavour: Flavour) -> Vec<Reply> {
 
 on_every_server! {
     fn a_server_sends_each_error_that_the_page_quotes(flavour) needs(replicaof, own_config) {
-        let replies = [errors_without_the_module, errors_of_one_server, errors_with_a_replica, errors_of_a_replaced_primary].map(|provoke| provoke(flavour)).concat();
+        let replies = [errors_without_the_module, errors_of_one_server, errors_after_a_crash, errors_with_a_replica, errors_of_a_replaced_primary].map(|provoke| provoke(flavour)).concat();
         let page = Page::read("docs/troubleshooting.md").text;
         let section = page.split("\n## ").find(|section| section.starts_with("Errors from the server")).unwrap();
         let quotes: Vec<_> = section.lines().filter_map(|row| row.strip_prefix("| `")?.split('`').next()).collect();
