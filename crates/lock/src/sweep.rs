@@ -3,6 +3,9 @@
 /// From this many new entries on, a sweep does not wait for the cron.
 const GROWTH_FOR_SWEEP: usize = 256;
 
+/// What a turn spends before it judges whether enough locks have ended to go on.
+const SAMPLE_COST: usize = 256;
+
 /// What a sweep found in one entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Swept {
@@ -37,8 +40,8 @@ impl Pace {
 
     /// Takes a turn through a table of `len` entries. `next` checks one, and returns `None` at the table's end.
     ///
-    /// A turn checks two entries for each new one. The cron's turn, and one that is behind, lasts at least about a
-    /// millisecond.
+    /// A turn checks two entries for each new one, for as long as a quarter of them have ended. The cron's turn, and one
+    /// that is behind, lasts at least about a millisecond.
     pub fn take_turn(
         &mut self,
         len: usize,
@@ -46,14 +49,14 @@ impl Pace {
         mut next: impl FnMut() -> Option<Swept>,
     ) {
         let mut budget: usize = match len {
-            _ if !is_cron && !self.is_behind => 0,
+            _ if !is_cron && !self.is_behind => SAMPLE_COST,
             ..50_000 => 2_048,
             // The keys of a large table are not in the processor's cache.
             _ => 512,
         };
         let owed = 2 * self.growth;
         let (mut checked, mut removed) = (0, 0);
-        while budget > 0 || checked < owed {
+        while budget > 0 || checked < owed && 4 * removed >= checked {
             let cost = match next() {
                 None => break,
                 Some(Swept::Kept { cost }) => cost,
@@ -85,20 +88,18 @@ mod tests {
     }
 
     #[test]
-    fn turn_checks_two_entries_for_each_new_one_that_was_not_released() {
-        let mut pace = Pace::default();
-        for _ in 0..1_000 {
-            pace.on_added();
-            pace.on_released();
+    fn turn_checks_two_entries_for_each_new_one_unless_few_locks_have_ended() {
+        for (found, expected) in [(Swept::Removed, 2_000), (Swept::Kept { cost: 16 }, 16)] {
+            let mut pace = Pace::default();
+            for _ in 0..1_000 {
+                pace.on_added();
+                pace.on_released();
+            }
+            assert!(!pace.is_due());
+            (0..1_000).for_each(|_| pace.on_added());
+            assert!(pace.is_due());
+            assert_eq!(checked_in_turn(&mut pace, false, found), expected);
         }
-        assert!(!pace.is_due());
-        (0..1_000).for_each(|_| pace.on_added());
-        assert!(pace.is_due());
-        assert_eq!(
-            checked_in_turn(&mut pace, false, Swept::Kept { cost: 16 }),
-            2_000
-        );
-        assert!(!pace.is_due());
     }
 
     #[test]
