@@ -74,7 +74,7 @@ impl AbortedScripts {
     /// Notes the error of a lock command that a script has sent.
     pub(crate) fn on_error(&mut self, error: &Error, now: MonotonicMillis) {
         let left_ms = match error {
-            Error::Refused(Refusal::Quiet(ms)) => *ms,
+            Error::Refused(Refusal::Quiet(ms, _)) => *ms,
             Error::Refused(Refusal::Fenced(_) | Refusal::Unconfirmed) => u64::MAX,
             _ => return,
         };
