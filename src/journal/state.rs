@@ -34,6 +34,13 @@ pub(crate) enum Contents {
 /// The offset in the file up to which the holds are back in their keys.
 pub(super) struct Restoring(pub(super) usize);
 
+/// The holds of the previous run on a server that has started as a replica. Some operators start every server so, and then
+/// promote one. Until its first sync, the file is its newest knowledge.
+pub(super) struct Dormant {
+    /// When the pause that the file asks for would have ended.
+    pub(super) pause_ends: MonotonicMillis,
+}
+
 /// A store and its writer. Dropping it deletes the file, which nobody would keep up to date.
 pub(crate) struct Running {
     pub(crate) holds: Arc<Holds>,
@@ -88,6 +95,7 @@ pub(crate) struct Journal {
     /// Why the writer could not start. The next `CONFIG SET` tries again.
     pub(super) start_error: Option<String>,
     pub(super) restoring: Option<Restoring>,
+    pub(super) dormant: Option<Dormant>,
     pub(super) restored: u64,
     pub(super) sweep: Sweep,
     pub(crate) snapshots: Snapshots,
@@ -127,7 +135,7 @@ impl Journal {
     }
 
     pub(super) fn stop(&mut self) {
-        self.start_error = None;
+        (self.start_error, self.dormant) = (None, None);
         if let Some(mut running) = self.running.take().and_then(Rc::into_inner) {
             self.stopped_writer = running.writer.take();
         }

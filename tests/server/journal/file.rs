@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use testkit::quorum_locking::take;
 use testkit::waiters::{LONG, unload};
-use testkit::{Quorum, Server, on_every_server, wait_until};
+use testkit::{Quorum, Server, free_port, lock_file, on_every_server, wait_until};
 
 use super::{
     SHORT, assert_grants_at_once, assert_pauses_for, build, crash, doctor_line, hold, is_in_file,
@@ -27,8 +27,13 @@ fn assert_keeps_none(server: &Server, state: u64, log_line: &str) {
 }
 
 /// Checks that a server which cannot write its journal grants a lock and says what is wrong. After `remedy`, that lock
-/// must survive a crash.
-fn reports_failure_and_heals(server: Server, advice: &str, remedy: impl FnOnce()) {
+/// must survive a crash, and so must the `earlier` ones.
+fn reports_failure_and_heals(
+    server: Server,
+    advice: &str,
+    remedy: impl FnOnce(),
+    earlier: &[(&str, i64)],
+) {
     let token = hold(&server, "k");
     wait_until("a warning", || server.log().contains("cannot be written"));
     assert_eq!(journal_field(&server, "state"), FAILING);
@@ -43,7 +48,10 @@ fn reports_failure_and_heals(server: Server, advice: &str, remedy: impl FnOnce()
         journal_field(&server, "state") == ON
     });
     assert_eq!(doctor_line(&server, "cannot be written"), None);
-    assert!(renews(&crash(server), "k", "alice", token));
+    let server = crash(server);
+    for (key, token) in earlier.iter().chain(&[("k", token)]) {
+        assert!(renews(&server, key, "alice", *token), "{key}");
+    }
 }
 
 on_every_server! {
@@ -150,6 +158,45 @@ on_every_server! {
         assert_eq!(server.call("EXISTS stale"), 0);
     }
 
+    fn start_as_a_replica_keeps_the_locks_and_the_pause_for_a_promotion(flavour) needs(own_config, replicaof) {
+        for (has_aof, restart) in [("no", crash as fn(Server) -> Server), ("yes", Server::restart)] {
+            let build = || build(flavour).config("appendonly", has_aof).config("lock.failover-quiet", "0");
+            let server = build().start();
+            server.call(("LOCK.ACQUIRE", "short", "alice", SHORT));
+            let (token, port) = (hold(&server, "long"), server.port());
+            let nobody = free_port().to_string();
+            let words = ["server.conf", "--replicaof", "127.0.0.1", &nobody];
+            let server = build().command_line(&words).dir_of(server.kill()).start_on([port]);
+            assert_eq!(journal_field(&server, "restored"), 0);
+            let server = restart(server);
+            assert_eq!(server.call("REPLICAOF NO ONE"), "OK");
+            assert!(renews(&server, "long", "alice", token));
+            assert_eq!(server.call("LOCK.ACQUIRE free rival 1").error_code(), Some("QUIET"));
+        }
+    }
+
+    fn first_sync_of_a_replica_drops_the_locks_of_its_previous_run(flavour) needs(own_config, replicaof) {
+        let [server, successor] = [(); 2].map(|()| build(flavour).start());
+        hold(&server, "stale");
+        let port = server.port();
+        let server = build(flavour).replica_of(&successor).dir_of(server.kill()).start_on([port]);
+        wait_until("the journal to drop the lock", || !is_in_file(&server, "stale"));
+        assert_eq!(server.call("REPLICAOF NO ONE"), "OK");
+        assert_eq!(server.call("LOCK.RENEW stale alice 1000"), -1);
+    }
+
+    fn file_that_another_process_has_locked_is_restored_with_a_pause_and_then_taken_over(flavour) needs(own_config) {
+        let server = build(flavour).start();
+        let (token, path) = (hold(&server, "before"), journal_of(&server));
+        let stopped = server.kill();
+        let dead_hosts_lock = lock_file(&path);
+        let server = stopped.start();
+        assert_pauses_for(&server, 60_000);
+        assert_eq!(server.call("EXISTS before"), 1);
+        assert_eq!(server.call("LOCK.QUIET END"), "OK");
+        reports_failure_and_heals(server, "another running server uses it", || drop(dead_hosts_lock), &[("before", token)]);
+    }
+
     fn server_with_a_trusted_aof_keeps_no_journal_and_does_not_pause(flavour) needs(own_config) {
         let server = build(flavour).trusted_aof().start();
         let token = server.call(("LOCK.ACQUIRE", "k", "alice", SHORT)).as_int();
@@ -182,7 +229,7 @@ on_every_server! {
         fs::create_dir(&folder).unwrap();
         let server = build(flavour).config("dir", "data").dir_of(stopped).start();
         fs::rename(&folder, &away).unwrap();
-        reports_failure_and_heals(server, "Give the server a writable folder", || fs::rename(away, folder).unwrap());
+        reports_failure_and_heals(server, "Give the server a writable folder", || fs::rename(away, folder).unwrap(), &[]);
     }
 
     fn other_file_with_the_journals_name_is_reported_until_it_is_removed(flavour) needs(own_config) {
@@ -194,6 +241,6 @@ on_every_server! {
         assert_eq!(journal_field(&server, "state"), FAILING);
         assert_pauses_for(&server, 60_000);
         assert_eq!(server.call("LOCK.QUIET END"), "OK");
-        reports_failure_and_heals(server, "remove any other file of that name", || fs::remove_dir(path).unwrap());
+        reports_failure_and_heals(server, "remove any other file of that name", || fs::remove_dir(path).unwrap(), &[]);
     }
 }
