@@ -15,22 +15,25 @@ const FRESH_MS: u64 = 3_500;
 /// The limit on remembered senders and epochs, which a client can invent.
 const MAX_ENTRIES: usize = u8::MAX as usize;
 
-/// A Sentinel's message `ip,port,run id,epoch,name,primary's host,primary's port,config epoch`.
+/// A Sentinel's message `ip,port,run id,current epoch,name,primary's host,primary's port,config epoch`.
 pub(super) struct Hello<'m> {
     address: String,
     run_id: &'m str,
+    /// The last election that its sender knows of, whether or not that has led to a failover.
+    pub(super) election: u64,
     pub(super) epoch: u64,
 }
 
 impl<'m> Hello<'m> {
     pub(super) fn parse(message: &'m [u8]) -> Option<Self> {
         let fields: Vec<&str> = str::from_utf8(message).ok()?.splitn(8, ',').collect();
-        let [ip, port, run_id, _, _, _, _, epoch] = *fields else {
+        let [ip, port, run_id, election, _, _, _, epoch] = *fields else {
             return None;
         };
         Some(Self {
             address: format!("{ip}:{port}"),
             run_id,
+            election: election.parse().ok()?,
             epoch: epoch.parse().ok()?,
         })
     }
@@ -43,6 +46,8 @@ struct Sender {
     run_id: String,
     first: u64,
     last: u64,
+    /// The highest in that time.
+    epoch: u64,
 }
 
 /// The recent hellos. Times are milliseconds on the monotonic clock.
@@ -73,13 +78,14 @@ impl Hearing {
                 || it.address == hello.address && SafetyRule::SameSentinel.is_enforced()
         };
         if let Some(sender) = self.senders.iter_mut().find(is_same) {
-            sender.last = at;
+            (sender.last, sender.epoch) = (at, sender.epoch.max(hello.epoch));
         } else if self.senders.len() < MAX_ENTRIES {
             self.senders.push(Sender {
                 address: hello.address.clone(),
                 run_id: hello.run_id.to_owned(),
                 first: at,
                 last: at,
+                epoch: hello.epoch,
             });
         }
         true
@@ -108,6 +114,10 @@ impl Hearing {
 
     pub(super) fn heard_since(&self, at: u64) -> usize {
         self.senders.iter().filter(|it| it.last >= at).count()
+    }
+
+    pub(super) fn heard_with(&self, epoch: u64) -> usize {
+        self.senders.iter().filter(|it| it.epoch >= epoch).count()
     }
 
     /// How many Sentinels have sent a hello that cannot have waited in a socket.

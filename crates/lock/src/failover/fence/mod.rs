@@ -111,6 +111,7 @@ impl Fence {
 
     /// Records that the predecessor has handed over, and is a replica now.
     pub(crate) fn on_lossless_promotion(&mut self) {
+        self.sentinels.is_term_unknown = false;
         if let Some(at) =
             (self.replicas.promoted_at).take_if(|_| SafetyRule::PlannedFailover.is_enforced())
         {
@@ -251,7 +252,10 @@ impl Fence {
                 0
             },
         );
+        let may_have_rival = sentinels.is_term_unknown || sentinels.has_missed_election;
         let must_pause = match self.state {
+            State::Raised | State::Stalled(_) if is_confirmed => may_have_rival,
+            _ if is_confirmed => false,
             State::Restarted => self.state_ms >= UNOPPOSED_MS,
             State::Raised => {
                 self.steady.1 >= UNOPPOSED_MS && SafetyRule::Unopposed.is_enforced()
@@ -277,7 +281,7 @@ impl Fence {
             self.sentinels.adopt_epoch();
         }
         self.await_news_of_lost_replica(now);
-        must_pause && !is_confirmed
+        must_pause
     }
 
     /// A hello from before the loss of a replica does not say whether that one is being promoted. A lock that expires here
@@ -376,8 +380,11 @@ impl Fence {
         Standing {
             replicas: byte(self.needed_replicas()),
             sentinels: byte(sentinels.known.count),
-            term: (sentinels.term)
-                .filter(|_| self.is_watched() && !sentinels.is_promotion_unfinished()),
+            term: (sentinels.term).filter(|_| {
+                self.is_watched()
+                    && !sentinels.is_promotion_unfinished()
+                    && !sentinels.is_term_unknown
+            }),
             longest_lease_ms: 0,
         }
     }

@@ -19,6 +19,12 @@ pub(super) struct Sentinels {
     claims_until: Option<u64>,
     /// The epoch before a promotion by Sentinel. If it does not rise, that failover was aborted.
     outdated: Option<u64>,
+    /// Set after a promotion by Sentinel, until half of them know of it. The others still confirm the predecessor.
+    pub(super) is_term_unknown: bool,
+    /// The last election heard of while the fence was open.
+    election: u64,
+    /// Whether a later one was heard of behind the fence. Its winner may have been cut off before it told the others.
+    pub(super) has_missed_election: bool,
 }
 
 impl Sentinels {
@@ -52,6 +58,13 @@ impl Sentinels {
         } else if Some(hello.epoch) > self.term && is_own {
             (self.term, self.claims_until) = (Some(hello.epoch), None);
         }
+        if is_open {
+            (self.election, self.has_missed_election) = (self.election.max(hello.election), false);
+            let knowing = self.term.map_or(0, |term| self.hearing.heard_with(term));
+            self.is_term_unknown &= self.outdated.is_some() || !self.are_enough(knowing, now);
+        } else if Some(hello.election) > self.term.max(Some(self.election)) {
+            self.has_missed_election = SafetyRule::MissedElection.is_enforced();
+        }
     }
 
     /// `must_rise` says that the promotion counts only if the epoch rises.
@@ -60,6 +73,8 @@ impl Sentinels {
         self.outdated = self
             .term
             .filter(|_| must_rise && SafetyRule::AbortedFailover.is_enforced());
+        self.is_term_unknown = must_rise && SafetyRule::KnownTerm.is_enforced();
+        self.has_missed_election = false;
         self.claims_until = SafetyRule::OwnEpoch
             .is_enforced()
             .then_some(now + HEARING_MS);
@@ -77,7 +92,11 @@ impl Sentinels {
     /// Makes the current epoch this server's term.
     pub(super) fn adopt_epoch(&mut self) {
         self.term = self.hearing.highest_epoch().or(self.term);
-        self.outdated = None;
+        (
+            self.outdated,
+            self.is_term_unknown,
+            self.has_missed_election,
+        ) = (None, false, false);
     }
 
     /// Whether a Sentinel knows of a failover after this server's own.

@@ -13,6 +13,7 @@ const DEMOTION: u64 = 15_000;
 #[derive(Clone, Copy)]
 struct Sentinel {
     run_id: u64,
+    election: u64,
     epoch: u64,
     primary: usize,
     next_hello: u64,
@@ -33,6 +34,7 @@ impl Watchers {
         Self {
             sentinels: [0, 700, 1_400].map(|phase| Sentinel {
                 run_id: phase,
+                election: 0,
                 epoch: 0,
                 primary: 0,
                 next_hello: time + phase,
@@ -56,16 +58,24 @@ impl Watchers {
             .expect("three")
     }
 
+    fn last_election(&self) -> u64 {
+        self.sentinels
+            .iter()
+            .map(|it| it.election)
+            .max()
+            .expect("three")
+    }
+
     /// The primary of the latest failover.
     pub(super) fn named(&self) -> usize {
         self.latest().primary
     }
 
     pub(super) fn name(&mut self, primary: usize, nodes: &[usize]) {
-        let epoch = self.latest().epoch + 1;
+        let epoch = self.last_election().max(self.latest().epoch + 1);
         for node in nodes {
             let sentinel = self.sentinel(*node);
-            (sentinel.epoch, sentinel.primary) = (epoch, primary);
+            (sentinel.election, sentinel.epoch, sentinel.primary) = (epoch, epoch, primary);
         }
     }
 
@@ -86,6 +96,12 @@ impl World {
         let leader = SENTINELS
             .into_iter()
             .rfind(|node| self.are_linked(*node, at));
+        let election = self.watchers.last_election() + 1;
+        for node in SENTINELS {
+            if self.are_linked(node, at) {
+                self.watchers.sentinel(node).election = election;
+            }
+        }
         self.promote(at, self.layout != Layout::Cluster);
         if self.layout == Layout::Cluster {
             self.watchers.name(at, &SENTINELS);
@@ -131,6 +147,7 @@ impl World {
     fn say_hello(&mut self, node: usize) {
         let Sentinel {
             run_id,
+            election,
             epoch,
             primary,
             next_hello,
@@ -145,7 +162,7 @@ impl World {
                 *unread = None;
             } else if is_due {
                 unread.get_or_insert_with(|| {
-                    format!("10.0.1.{node},26379,{run_id},{epoch},main,host,6379,{epoch}")
+                    format!("10.0.1.{node},26379,{run_id},{election},main,host,6379,{epoch}")
                 });
             }
             if let Some(hello) = unread.take_if(|_| is_read) {
@@ -160,6 +177,7 @@ impl World {
                 if self.are_linked(node, other) && self.watchers.sentinel(other).epoch < epoch {
                     let other = self.watchers.sentinel(other);
                     (other.epoch, other.primary) = (epoch, primary);
+                    other.election = other.election.max(election);
                 }
             }
         }
