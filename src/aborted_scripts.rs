@@ -9,6 +9,7 @@ use crate::error::Error;
 use crate::memory::read_write_counters;
 use foldhash::HashMap;
 use foldhash::quality::RandomState;
+use lock::gate::Cause;
 use lock::refusal::Refusal;
 use lock::time::MonotonicMillis;
 use module_api::{Context, Filter, Incoming, Module, info_texts};
@@ -72,12 +73,25 @@ impl AbortedScripts {
     }
 
     /// Notes the error of a lock command that a script has sent.
-    pub(crate) fn on_error(&mut self, error: &Error, now: MonotonicMillis) {
+    pub(crate) fn on_error<M: Module>(
+        &mut self,
+        ctx: Context<'_>,
+        error: &Error,
+        now: MonotonicMillis,
+    ) {
         let left_ms = match error {
+            // Only evidence ends these.
+            Error::Refused(
+                Refusal::Quiet(_, Cause::Doubt(_) | Cause::LostReplica)
+                | Refusal::Fenced(_)
+                | Refusal::Unconfirmed
+                | Refusal::LongLease,
+            ) => u64::MAX,
             Error::Refused(Refusal::Quiet(ms, _)) => *ms,
-            Error::Refused(Refusal::Fenced(_) | Refusal::Unconfirmed) => u64::MAX,
             _ => return,
         };
+        // A worker's loop can empty its queue before the cron notices the pause.
+        self.filter.listen::<M>(ctx);
         if let Some(call) = self
             .last
             .as_mut()

@@ -334,6 +334,20 @@ on_servers! {
         assert!(waiter.call("LOCK.ACQUIRE long b 60001 BLOCK 0").as_int() > 0);
     }
 
+    fn script_that_the_wait_of_long_leases_has_aborted_is_refused_meanwhile(flavour) needs(replicaof, plaintext) {
+        let Site { sentinels: _sentinels, primary, replicas: [replica] } = site(flavour, &[]);
+        let (server, mut client) = (&primary.server, primary.server.raw());
+        assert_eq!(server.call("RPUSH jobs 0 1 2 3 4 5 6 7 8 9"), 10);
+        let script = "local job = redis.call('LPOP', KEYS[1]) return redis.call('LOCK.ACQUIRE', 'job:' .. job, 'w', 600000)";
+        replica.server.kill();
+        wait_until("the loss", || field(server, "lock_quiet_reason") == LOST_REPLICA);
+        let replies = client.pipeline([("EVAL", script, 1, "jobs"); 9]);
+        assert!(replies.iter().all(|reply| reply.error_code() == Some("QUIET")), "{replies:?}");
+        // The first call may come before the module tracks scripts.
+        assert!(server.call("LLEN jobs").as_int() >= 8);
+        eventually("a grant", || server.call(("EVAL", script, 1, "jobs")).error_code().is_none());
+    }
+
     fn dead_replica_and_refused_hellos_raise_no_fence(flavour) needs(replicaof, plaintext) {
         let Site { sentinels: _sentinels, primary, replicas: [replica] } = site(flavour, &[]);
         let forged = format!("127.0.0.1,1,forger,9,locks,127.0.0.1,{},9", replica.port());
