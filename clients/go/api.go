@@ -22,7 +22,7 @@ import (
 )
 
 // Version is the release of redis-lock that this package belongs to.
-const Version = "0.2.0"
+const Version = "0.3.0"
 
 // Locks acquires locks through one Redis client, or on a quorum of servers. It is safe for concurrent use.
 type Locks struct {

@@ -3,8 +3,8 @@
 .PHONY: test-upgrade test-upgrade-quick test-clients-released test-clients-released-quick
 
 # The last release, and its tag or commit.
-LAST := 0.1.20
-LAST_COMMIT := 25d18ef
+LAST := 0.2.0
+LAST_COMMIT := a7d1f0c5
 commit = $(if $(filter $(LAST),$(1)),$(LAST_COMMIT),$(1))
 
 # The module of a release, a tag or a commit. tar -m makes the sources newer than what cargo has built from another one.

@@ -21,9 +21,7 @@ struct Login {
 pub(super) fn check(shard: &mut Shard, candidates: &[Address], checks: &mut Checks) -> Result<()> {
     let mut logins = Vec::new();
     for server in shard.servers() {
-        // Use a new connection, and close it at once. A hook of 0.1.20 can take one that stays idle after
-        // `CONFIG GET` for a sign that its server stops.
-        match Login::read(&mut Server::new(server.node.clone())) {
+        match Login::read(server) {
             Ok(login) => logins.push(login),
             Err(failure) => checks.skip("the replication login", failure),
         }

@@ -8,10 +8,10 @@
 //!
 //! - `dump.rdb` and `appendonlydir`: the same locks in both kinds of file, with leases of a hundred years.
 //! - `holds.json`: key, owner and token of each hold in those files.
+//! - `journal`, from 0.2.0 on: a journal with such locks, and its own `holds.json`.
 
 mod doctor_words;
 mod names;
-mod removed_names;
 mod stored_data;
 mod upgrade;
 mod words;

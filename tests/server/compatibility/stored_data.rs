@@ -44,11 +44,9 @@ fn check_holds(server: &Server, release: &Path) {
             server.call(("LOCK.ACQUIRE", key, "other", 1_000)).is_nil(),
             "{hold}"
         );
-        assert_eq!(
-            server.call(("LOCK.GUARD", key, token, "EXISTS", key)),
-            1,
-            "{hold}"
-        );
+        // A journal has none of the holder's writes, so the server refuses further guarded ones.
+        let guarded = server.call(("LOCK.GUARD", key, token, "EXISTS", key));
+        assert_eq!(guarded == 1, !release.ends_with("journal"), "{hold}");
         let options = match (key.as_str(), owner.as_str()) {
             ("with-id", _) => "REQID r:1",
             ("read", "bob") => "SHARED REQID x",
@@ -88,6 +86,19 @@ on_every_server! {
             let stopped = Server::start(flavour).kill();
             fs::copy(release.join("dump.rdb"), stopped.dir().join("dump.rdb")).unwrap();
             check_holds(&stopped.start(), &release);
+        }
+    }
+
+    fn journal_written_by_each_earlier_version_loads_with_all_its_locks(flavour) needs(own_config) {
+        let mut folders: Vec<PathBuf> = releases().iter().map(|release| release.join("journal")).collect();
+        folders.retain(|folder| folder.is_dir());
+        assert!(!folders.is_empty());
+        for folder in folders {
+            let server = Server::build(flavour).without_follower().start();
+            let journal = server.dir().join(format!("redis-lock-{}.journal", server.port()));
+            let stopped = server.kill();
+            fs::copy(folder.join("redis-lock-PORT.journal"), journal).unwrap();
+            check_holds(&stopped.start(), &folder);
         }
     }
 

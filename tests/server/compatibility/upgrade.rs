@@ -74,22 +74,21 @@ fn wait_connected(nodes: &[Server]) {
 }
 
 on_every_server! {
-    fn last_release_starts_beside_a_journal_which_then_replaces_none_of_its_grants(flavour) needs(last_release, own_config) {
-        let server = Server::build(flavour).without_follower().start();
-        let first = server.call(("LOCK.ACQUIRE", "k", "alice", LONG)).as_int();
-        let journal = server.dir().join(format!("redis-lock-{}.journal", server.port()));
+    fn a_lock_outlasts_an_upgrade_in_the_journal_and_a_rollback_in_a_snapshot(flavour) needs(last_release, own_config) {
         let (old, new) = (last_modules(), current_modules());
+        let server = with_last_release(flavour).without_follower().config("appendonly", "no").start();
+        let token = server.call(("LOCK.ACQUIRE", "k", "alice", LONG)).as_int();
+        let renewal = ("LOCK.RENEW", "k", "alice", LONG, "TOKEN", token);
+
         let stopped = server.kill();
-        assert!(journal.exists());
-
-        replace_modules(&stopped, &new, &old);
-        let server = stopped.start();
-        let second = server.call(("LOCK.ACQUIRE", "k", "bob", LONG)).as_int();
-        assert!(second > first);
-
-        let stopped = server.shutdown();
         replace_modules(&stopped, &old, &new);
-        assert_eq!(stopped.start().call(("LOCK.RENEW", "k", "bob", LONG, "TOKEN", second)), 1);
+        let server = stopped.start();
+        assert_eq!(server.call(renewal), 1);
+
+        assert_eq!(server.call("SAVE"), "OK");
+        let stopped = server.shutdown();
+        replace_modules(&stopped, &new, &old);
+        assert_eq!(stopped.start().call(renewal), 1);
     }
 
     fn a_quorum_is_upgraded_and_rolled_back_node_by_node(flavour) needs(last_release, plaintext) {

@@ -4,8 +4,8 @@
 //! replica without a primary, once Sentinel has promoted it. Those writes are lost if the other server returns first.
 //! Finding and polling the whole shard can take seconds, so a thread watches only the stopping server.
 
+use super::pause;
 use super::rules::Obstacle;
-use super::{marks, pause};
 use crate::connect::Node;
 use crate::deployment::{Info, Server};
 use crate::failover::procedure::interruptions;
@@ -61,7 +61,6 @@ pub(super) fn pause_if_alone(node: Node) {
 }
 
 fn is_alone_as(is_primary: bool, server: &mut Server) -> bool {
-    marks::name_poll(server);
     let info = server.call_idempotent(("INFO", "replication"));
     info.map(Info)
         .is_ok_and(|info| info.is_primary() == is_primary && is_alone(&info))

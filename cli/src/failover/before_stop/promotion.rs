@@ -3,7 +3,6 @@
 //! That search can take seconds. If somebody has just sent `SENTINEL FAILOVER`, the old primary may still acknowledge
 //! writes, which will be lost. The hook must then let that server shut down without waiting for the search to end.
 
-use super::marks;
 use super::observer::is_successor;
 use super::rules::Obstacle;
 use crate::connect::Node;
@@ -31,7 +30,6 @@ pub(super) fn unless_replaced<T: Send + 'static>(
         let sender = Arc::downgrade(&sender);
         thread::spawn(move || {
             let _ = interruptions().thread_block();
-            marks::name_poll(&mut replica);
             while sender.strong_count() > 0
                 && let Ok(other) = replica.info()
             {
