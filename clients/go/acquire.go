@@ -17,9 +17,6 @@ type settings struct {
 // grace returns how long a failing request is still retried after the time to wait for the lock is over.
 func (s settings) grace() time.Duration { return max(s.failoverTimeout, grace) }
 
-// isJob reports whether the call looks like that of a scheduled job, for which a quiet time is an outage.
-func (s settings) isJob() bool { return s.wait == 0 && (s.minHold > 0 || s.failoverTimeout > 0) }
-
 // An acquirer carries out one call of Acquire, either on a single server or on a quorum.
 type acquirer interface {
 	// run blocks until the lock is granted or refused, ctx ends, or both the waiting time and the grace period have

@@ -38,8 +38,12 @@ func (l *Lock) Guard(ctx context.Context, name string, keys []string, args ...an
 	case <-ctx.Done():
 		r.err = ctx.Err()
 	}
-	if errorCode(r.err) == "NOTHELD" {
+	switch errorCode(r.err) {
+	case "NOTHELD":
 		l.lease.deny()
+		r.err = ErrLost
+	case "RESTARTED":
+		l.lease.denyBecause(errRestarted)
 		r.err = ErrLost
 	}
 	return redis.NewCmdResult(r.value, r.err)

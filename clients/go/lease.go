@@ -14,6 +14,7 @@ var (
 	errReleased  = errors.New("redislock: lock was released")
 	errReentered = errors.New("redislock: a re-entered lock cannot be exported")
 	errNotHeld   = errors.New("the server no longer has it")
+	errRestarted = errors.New("the server has restarted, and may have lost its guarded writes")
 	errLimit     = errors.New("its maximum hold is over")
 	errFixedEnd  = errors.New("its fixed lease expired")
 )
@@ -186,11 +187,13 @@ func (l *lease) settle(wasHeld bool, err error) {
 
 // deny marks the lock as lost because the server no longer accepts its token. It does nothing once the release has
 // begun, because the release itself may be the reason.
-func (l *lease) deny() {
+func (l *lease) deny() { l.denyBecause(errNotHeld) }
+
+func (l *lease) denyBecause(cause error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.isKept() {
-		l.lose(errNotHeld)
+		l.lose(cause)
 	}
 }
 

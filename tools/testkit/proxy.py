@@ -50,6 +50,7 @@ class Proxy:
         self._sockets: set[socket.socket] = set()
         self._recording: bytearray | None = None
         self._stalls: list[Stall] = []
+        self._replacements: dict[bytes, bytes] = {}
         self._listener = socket.create_server(("127.0.0.1", 0), backlog=1024)
         self.port: int = self._listener.getsockname()[1]
         self._acceptor = spawn(self._accept)
@@ -68,6 +69,10 @@ class Proxy:
         """Holds back one request or reply, while other connections go on."""
         self._stalls.append(Stall(pattern))
         return self._stalls[-1]
+
+    def replace(self, old: bytes, new: bytes) -> None:
+        """Changes these bytes in all further data, unless two reads have split them."""
+        self._replacements = {**self._replacements, old: new}
 
     def record(self) -> bytearray:
         """Returns a buffer that gets all data from now on as it is read, in both directions."""
@@ -127,6 +132,8 @@ class Proxy:
                     break
                 for stall in self._stalls:
                     stall.apply(data)
+                for old, new in self._replacements.items():
+                    data = data.replace(old, new)
                 target.sendall(data)
         shut_down(target)
 

@@ -202,6 +202,9 @@ on_servers! {
         let start = |time| Wrapper::start(&mut redis_lock(&server, &format!("run -n --failover-timeout {time} job --")), "exit 3");
         let mut patient = start("10m");
         assert_eq!(start("6s").status(), Some(69));
+        for options in ["", "--at-least 10s"] {
+            redis_lock(&server, &format!("run -w 0.2 --failover-timeout 1s {options} waiting true")).fails(69, "QUIET");
+        }
         server.call("LOCK.QUIET END");
         assert_eq!(patient.status(), Some(3));
     }

@@ -1,9 +1,19 @@
 """Guarded writes."""
 
-from testkit import Cluster
+from testkit import Cluster, wait_until
 
 from .registry import Reach, scenario
-from .steps import ATTEMPT_TIMEOUT_S, assert_cause, calls, hold, prefix_of, warm_driver, within
+from .steps import (
+    ATTEMPT_TIMEOUT_S,
+    FOR_EVER_MS,
+    assert_cause,
+    calls,
+    hold,
+    is_free,
+    prefix_of,
+    warm_driver,
+    within,
+)
 
 
 @scenario(safety=True)
@@ -25,6 +35,23 @@ def write_runs_only_under_the_lock(trial):
     assert lock.guard("INCR", ["n"]).error() == "lost"
     assert calls(server, "LOCK.GUARD") == sent
     assert server.call("MGET", prefix + "n", prefix + "copy") == [b"5", b"5"]
+
+
+@scenario(safety=True)
+def restarted_loses_the_lock_and_still_releases_it(trial):
+    server = trial.server()
+    proxy = trial.proxy(server)
+    lock = hold(warm_driver(trial, proxy), "k", ttl=FOR_EVER_MS)
+    told = lock.lost()
+    proxy.replace(b":4711\r\n", b"-RESTARTED earlier guarded writes may be lost\r\n")
+    assert lock.guard("INCRBY", ["n"], "4711").error() == "lost"
+    assert within(0, told).field("lost")
+    assert lock.guard("INCR", ["n"]).error() == "lost"
+    assert not lock.held()
+    assert not lock.release()
+    wait_until("the lock is free", lambda: is_free(server, "k"))
+    cause = "the server has restarted, and may have lost its guarded writes"
+    wait_until("the cause is logged", lambda: cause in trial.log())
 
 
 @scenario(needs="cluster")

@@ -69,7 +69,7 @@ func wantCause(t *testing.T, address string, isRight func(error) bool, options .
 func TestErrBusyDoesNotCallAFreeLockTaken(t *testing.T) {
 	inQuietTime := newServer(t, "--lock.max-ttl", "600000")
 	_, err := redislock.New(inQuietTime).Acquire(t.Context(), "k", redislock.Wait(time.Millisecond), redislock.FailoverTimeout(time.Minute))
-	if !errors.Is(err, redislock.ErrBusy) || err.Error() != "redislock: lock was not granted in time" {
+	if !errors.Is(err, redislock.ErrBusy) || !strings.Contains(err.Error(), "in time: the server has paused new locks (QUIET ") {
 		t.Error(err)
 	}
 }

@@ -1,6 +1,6 @@
 import { Lease } from "../lease/lease.js";
 import { Term } from "../lease/term.js";
-import { LockError, withTtl } from "../protocol/errors.js";
+import { LockError, messageOf, withTtl } from "../protocol/errors.js";
 import {
   CANCELLATION_GRACE,
   GRACE,
@@ -195,8 +195,8 @@ export abstract class Acquisition<S extends Session> {
     if (this.#cancellation) throw this.#cancellation.reason;
   }
 
-  protected busy(): LockError {
-    return busyError(this.settings.key, this.settings.wait);
+  protected busy(quiet?: unknown): LockError {
+    return busyError(this.settings.key, this.settings.wait, quiet);
   }
 
   protected failure(reason: string): unknown {
@@ -215,7 +215,10 @@ export abstract class Acquisition<S extends Session> {
   }
 }
 
-export function busyError(key: string, wait: number): LockError {
-  const name = JSON.stringify(key);
-  return new LockError("busy", `the lock ${name} was not granted within ${wait} ms`);
+/** `quiet` is the server's refusal, if it is in a quiet time. */
+export function busyError(key: string, wait: number, quiet?: unknown): LockError {
+  const text = `the lock ${JSON.stringify(key)} was not granted within ${wait} ms`;
+  if (!quiet) return new LockError("busy", text);
+  const pause = `the server has paused new locks (${messageOf(quiet)})`;
+  return new LockError("busy", `${text}: ${pause}`, { cause: quiet });
 }

@@ -87,7 +87,7 @@ export class MultiAcquisition {
       lease.start(startedAt);
       this.#leases.push(lease);
     } catch (cause) {
-      const error = isBusy(cause) ? busyError(key, settings.wait) : cause;
+      const error = isBusy(cause) ? busyError(key, settings.wait, cause.cause) : cause;
       reportFailure(key, session.clock.now() - startedAt, error, this.signal);
       throw error;
     }

@@ -1,6 +1,7 @@
 import { codeOf, GUARD } from "../protocol/protocol.js";
 import { call } from "../transport/call.js";
 import type { Lease } from "./lease.js";
+import { GONE, RESTARTED } from "./release.js";
 
 /** Sends a command inside LOCK.GUARD, so that the server runs it only if the lock is still held. */
 export async function guard(
@@ -24,8 +25,9 @@ export async function guard(
   try {
     return (await call(session, [GUARD, holder.key, `${token}`, command, ...rest], "single")).value;
   } catch (error) {
-    if (codeOf(error) !== "NOTHELD") throw error;
-    if (lease.check()) lease.lose();
+    const code = codeOf(error);
+    if (code !== "NOTHELD" && code !== "RESTARTED") throw error;
+    if (lease.check()) lease.lose(code === "RESTARTED" ? RESTARTED : GONE);
     throw lease.notHeldError();
   }
 }

@@ -3,7 +3,7 @@ import { codeOf, type Holder, MAX_BACKOFF, MIN_BACKOFF, type Reply } from "../pr
 import { Request } from "../transport/request.js";
 import type { Session } from "../transport/session.js";
 import { acquisitions, Hold, type HoldEvent, holds, reportGrant } from "./events.js";
-import { GONE, type Loss, release } from "./release.js";
+import { GONE, type Loss, RESTARTED, release } from "./release.js";
 import type { Term } from "./term.js";
 
 const AT_LIMIT = "its maximum hold set by holdAtMost is over";
@@ -284,7 +284,7 @@ export class Lease {
   /** Stores and logs the loss. Returns the part of the message that says why the lock was lost. */
   #noteLoss(reason: string, cause?: unknown): string {
     const text = cause ? `${reason}: ${messageOf(cause)}` : reason;
-    const why = reason === GONE || reason === AT_LIMIT ? text : withTtl(text, this.term.ttl);
+    const why = [GONE, RESTARTED, AT_LIMIT].includes(reason) ? text : withTtl(text, this.term.ttl);
     this.loss = new LockError("lost", `${this.#name} was lost: ${why}`, { cause });
     warn(this.loss.message);
     return why;

@@ -4,6 +4,7 @@ import type { Session } from "../transport/session.js";
 import type { Term } from "./term.js";
 
 export const GONE = "the server no longer has it";
+export const RESTARTED = "the server has restarted, and may have lost its guarded writes";
 
 export interface Loss {
   readonly reason: string;

@@ -29,7 +29,7 @@ Object.defineProperty(LockError, Symbol.hasInstance, {
   },
 });
 
-export function isBusy(error: unknown): boolean {
+export function isBusy(error: unknown): error is LockError {
   return error instanceof LockError && error.code === "busy";
 }
 

@@ -9,7 +9,8 @@ test("the error busy does not call a free lock taken in a quiet time", async () 
   const redis = new Redis(server.port);
   try {
     const options = { wait: 50, failoverTimeout: 60_000 };
-    const error = { code: "busy", message: 'the lock "k" was not granted within 50 ms' };
+    const message = /"k" was not granted within 50 ms: the server has paused new locks \(QUIET /;
+    const error = { code: "busy", message };
     await assert.rejects(acquire(redis, "k", options), error);
     await assert.rejects(acquireAll(redis, ["k"], options), error);
   } finally {

@@ -10,7 +10,7 @@ from .._lease.lease import Lease
 from .._lease.term import Term
 from .._protocol.commands import Command, Name
 from .._protocol.constants import CANCELLATION_GRACE, GRACE
-from .._protocol.replies import with_ttl
+from .._protocol.replies import is_quiet, with_ttl
 from .._protocol.request import Priority, Request
 from .._protocol.settings import Settings
 from .._runtime.allowance import Allowance
@@ -197,8 +197,9 @@ class Acquisition(ABC):
             self.session.warnings.begin_outage(cause)
 
 
-def busy(settings: Settings) -> LockBusy:
-    return LockBusy(f"{settings.key!r} was not granted within {settings.wait} seconds")
+def busy(settings: Settings, reply: object = None) -> LockBusy:
+    pause = f": the server has paused new locks ({reply})" if is_quiet(reply) else ""
+    return LockBusy(f"{settings.key!r} was not granted within {settings.wait} seconds{pause}")
 
 
 def closed(settings: Settings) -> LockClosed:

@@ -11,7 +11,7 @@ from .._protocol.settings import check_name
 from .._transport.calls import call
 from .._transport.session import own_session_of
 from .inspection import is_visible
-from .lease import Lease
+from .lease import RESTARTED, Lease
 
 
 async def guard(client: Any, lease: Lease, command: Sequence[Name]) -> Any:
@@ -30,11 +30,15 @@ async def guard(client: Any, lease: Lease, command: Sequence[Name]) -> Any:
     try:
         return decode_as(client, (await call(session, holder, guarded, is_single=True)).reply)
     except Exception as error:
-        if not session.library.is_reply(error) or code_of(error) != "NOTHELD":
+        code = code_of(error) if session.library.is_reply(error) else None
+        if code not in ("NOTHELD", "RESTARTED"):
             raise
-    if lease.session.may_change_keys and await is_visible(lease):
+    if code == "RESTARTED":
+        lease.lose(RESTARTED)
+    elif lease.session.may_change_keys and await is_visible(lease):
         raise LockError(
             "guard cannot tell how this client changes keys: put the prefix in the names"
         )
-    lease.lose()
+    else:
+        lease.lose()
     lease.check()

@@ -17,7 +17,7 @@ const NO_REPLY: &str = "no reply from the server";
 pub enum Error {
     /// The lock was not granted before the caller's wait ended. It may be free, if the server is in
     /// its quiet time after a restart or failover.
-    #[error("the lock was not granted in time")]
+    #[error("the lock was not granted in time: it is taken, or the server has paused new locks")]
     Busy,
     /// The lock was lost before it was released, so somebody else may have worked at the same time.
     /// [`LockGuard::loss_cause`](crate::LockGuard::loss_cause) says why.
