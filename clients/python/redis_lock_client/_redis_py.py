@@ -17,6 +17,7 @@ from redis.exceptions import LockNotOwnedError
 from ._acquire.acquisition import busy
 from ._acquire.server import ServerAcquisition
 from ._acquire.waiters import waiters_of
+from ._adapter.database import check_database
 from ._errors import Deadlock, LockBusy, QueueFull, logger
 from ._info import Grant
 from ._lease.inspection import inspect
@@ -79,6 +80,7 @@ class Operations:
         # Check the release script now. Refusing it only at the release would leave the lock held.
         _refuse_own_script(lock, "release")
         _warn_of_own_acquire(lock.__class__)
+        check_database(lock.redis)
         owner = self._session.encode(
             check_name("token", uuid.uuid4().hex if token is None else token)
         )

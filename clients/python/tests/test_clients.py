@@ -129,34 +129,6 @@ def test_a_timeout_can_be_passed_to_another_process(server, client):
     assert isinstance(pickle.loads(pickle.dumps(caught.value)), redis.TimeoutError)
 
 
-def test_db_in_place_of_select_excludes_the_previous_release(server):
-    """Follows the changelog's step. With `db=2`, 0.1.20 sends LOCK.ACQUIRE in database 2."""
-    previous = redis.Redis(port=server.port, db=2)
-
-    def previous_acquires():
-        return previous.execute_command("LOCK.ACQUIRE", "k", "previous", 60_000)
-
-    async def main():
-        async with redis.asyncio.Redis(port=server.port, db=2) as client:
-            assert not await AsyncLock(client, "k").try_acquire()
-            assert previous.execute_command("LOCK.RELEASE", "k", "previous") == 1
-            async with AsyncLock(client, "k", wait=0):
-                assert previous_acquires() is None
-
-    lock = Lock(redis.Redis(port=server.port, db=2), "k", wait=0)
-    with lock:
-        assert previous_acquires() is None
-    assert previous_acquires() > 0
-    assert not lock.try_acquire()
-    asyncio.run(main())
-
-
-def test_select_on_a_pooled_client_does_not_move_its_locks(server, client):
-    client.select(2)
-    with Lock(client, "k"):
-        assert list(server.info("keyspace")) == ["db0"]
-
-
 def test_waiters_without_a_time_limit_log_an_outage_once(server, caplog):
     def warnings():
         return [text for text in caplog.messages if "cannot reach the server" in text]

@@ -114,6 +114,13 @@ class Connection(ABC):
         with contextlib.suppress(Exception):
             await self._disconnect()
 
+    async def is_stale(self) -> bool:
+        """Whether the server has closed this idle connection."""
+        try:
+            return await self.poll(0) is not None
+        except Exception:
+            return True
+
     async def call(self, *command: str) -> Any:
         [reply] = await self.pipeline([command])
         if isinstance(reply, Exception):
@@ -239,6 +246,8 @@ class BlockingConnection(Connection):
         self.raw.disconnect()
 
     async def _poll(self, seconds: float) -> Any:
+        if self.direct:
+            self.direct.give_back()
         return self.raw.read_response() if self.raw.can_read(seconds) else None
 
     async def _read_while(self, is_wanted: Callable[[], bool]) -> Any:

@@ -8,6 +8,7 @@ from datetime import timedelta
 from typing import ClassVar, TypeVar
 
 from .._acquire.waiters import waiters_of
+from .._adapter.database import check_database
 from .._adapter.library import Client, library_of
 from .._adapter.quorum import Quorum
 from .._errors import Deadlock, LockBusy, logger
@@ -152,6 +153,7 @@ class BaseLock:
     def _session(self) -> ServerSession | QuorumSession:
         if self._key_function is not None:
             raise TypeError(ONLY_DECORATOR)
+        check_database(self._client)
         return session_of(self._client, self._runtime)
 
     async def _try_acquire(self, wait: float | timedelta | None) -> bool:

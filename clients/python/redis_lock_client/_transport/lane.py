@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from .._adapter.borrowed import BorrowedClient
+from .._adapter.connection import Connection
 from .._adapter.direct import UNREAD, Direct
 from .._adapter.topology import Address, Sender, Topology
 from .._protocol.commands import pack
@@ -310,12 +311,18 @@ class Lane:
             await connection.close()
 
     async def _connection(self, borrowed: BorrowedClient | None) -> Sender:
-        stale = []
+        stale, idle = [], None
         with self._runtime.mutex:
             if self._epoch != (epoch := self._topology.epoch):
                 self._epoch, stale = epoch, self._take_idle(0.0)
             elif self._idle:
-                return self._idle.pop()[0]
+                idle = self._idle.pop()[0]
+            # A guarded write is never repeated, so it must not find out that the server has left.
+            has_write = any(each.is_single for each in self._queues[Priority.RELEASE])
+        if idle:
+            if not (has_write and isinstance(idle, Connection) and await idle.is_stale()):
+                return idle
+            stale = [idle, *self._take_idle(0.0)]
         for connection in stale:
             await connection.close()
         if (pause := self._connect_after - self._runtime.now()) > 0:
