@@ -230,6 +230,28 @@ on_servers! {
         assert!(text.contains(UNSURE), "{text}");
     }
 
+    fn a_user_that_cannot_check_a_hello_believes_it_only_if_nobody_can_forge_one(flavour) needs(replicaof, own_config) {
+        let (primary, replica, _sentinels) = shard(flavour);
+        let mut forger = Forger::on(&primary);
+        let doctor_without = |rules: &str| {
+            for server in [&primary, &replica] {
+                add_documented_user(server, "operator");
+                assert_eq!(server.call(format!("ACL SETUSER operator {rules}")), "OK");
+            }
+            let mut doctor = doctor(&primary);
+            doctor.envs(login("operator"));
+            doctor
+        };
+        for rules in ["-acl|dryrun", "-client|list", "-client|list -acl|dryrun"] {
+            let text = forger.watch_doctor(doctor_without(rules), |forger| forger.publish("aaaaaaaa"));
+            assert!(has_line(&text, &["from forged ones", "+client|list and +acl|dryrun"]), "{rules}: {text}");
+        }
+
+        assert_eq!(primary.call("ACL SETUSER app resetchannels"), "OK");
+        let text = forger.watch_doctor(doctor_without("-client|list"), |forger| forger.publish("aaaaaaaa"));
+        assert!(text.contains(FOUND), "{text}");
+    }
+
     fn the_stop_hook_finds_a_sentinel_behind_nat_and_host_names(flavour) needs(replicaof, own_config) {
         let build = || {
             Server::build(flavour)

@@ -40,6 +40,26 @@ fn a_url_with_a_password_and_without_its_option_is_refused_and_not_quoted() {
     }
 }
 
+#[test]
+fn a_password_in_place_of_the_port_is_not_quoted() {
+    for line in [
+        "doctor -p SECRET",
+        "-p SECRET list",
+        "doctor -pSECRET",
+        "doctor --port=SECRET",
+        "top -p SECRET",
+        "run -p SECRET job true",
+        "doctor -p SECRET -h",
+    ] {
+        for secret in [PASSWORD, "20271234"] {
+            let (output, error) =
+                redis_lock_at(&urls([free_port()]), &line.replace("SECRET", secret)).exits(64);
+            assert!(error.contains("-p needs a port"), "{line}: {error}");
+            assert!(!(output + &error).contains(secret), "{line}: {error}");
+        }
+    }
+}
+
 on_servers! {
     [redis_7_0, valkey_9_1]
 
