@@ -87,7 +87,7 @@ class Operations:
         settings = self._settings(blocking, wait)
         watch = watch_if_observed(self._session, self._key)
         try:
-            await self._session.check_can_wait()
+            self._session.check_can_wait()
             await self._wait(settings, owner, lock.sleep if sleep is None else sleep, watch)
         except BaseException as error:
             if watch:
@@ -118,7 +118,7 @@ class Operations:
     async def owned(self) -> bool:
         if (token := getattr(self._lock.local, "token", None)) is None:
             return False
-        if self._session.can_send_in_place() or await self._session.prepare_to_wait():
+        if self._session.can_send_in_place() or self._session.prepare_to_wait():
             return await self._own_grant() is not None
         return self._seems_owned(self._session.encode(token))
 
@@ -151,7 +151,7 @@ class Operations:
             may_defer = not session.borrowed or session.borrowed.is_thread_safe
             if may_defer and session.runtime.defer(lambda: self._release_unattended(holder)):
                 return
-            await session.check_can_wait()
+            session.check_can_wait()
         await self._release(holder)
 
     async def _release_unattended(self, holder: Holder) -> None:

@@ -1,6 +1,5 @@
 """A signal handler that raises, as Ctrl-C and the time limits of task queues do."""
 
-import asyncio
 import itertools
 import random
 import signal
@@ -12,7 +11,6 @@ import pytest
 from scripted import FakeTimeLock, run_with_fake_time, scripted_client
 
 from redis_lock_client import Lock
-from redis_lock_client._runtime.threads import ThreadRuntime, run
 from testkit import wait_until
 
 # A handler can run inside a finalizer, where its exception is dropped.
@@ -48,20 +46,6 @@ def test_the_process_can_lock_after_many_interrupts(client, alarm):
             pass
     with Lock(client, "last", wait=20) as lock:
         assert lock.held
-
-
-def test_a_mutex_that_an_interrupt_left_locked_is_released():
-    """Imitates a leak that Python 3.14 causes at a moment which a test cannot choose."""
-    mutex = ThreadRuntime().mutex
-
-    async def work():
-        mutex.acquire()
-        raise Interrupt
-
-    with pytest.raises(Interrupt):
-        run(work())
-    with pytest.raises(RuntimeError, match="un-acquired"):
-        mutex.release()
 
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
@@ -120,19 +104,6 @@ def test_a_signal_that_does_not_wake_the_wait_ends_it_soon(server, client, alarm
 
 def granting_client():
     return scripted_client(lambda _connection, _words, reply: reply.set_result(1))
-
-
-def test_no_call_is_refused_after_an_interrupt_left_a_loops_mutex_locked():
-    async def main():
-        lock = FakeTimeLock(granting_client(), "k", wait=0)
-        session = lock._session()
-        for call in lock.acquire, lambda: lock.extend(60), lock.release:
-            session.runtime.mutex.acquire()
-            await call()
-        await asyncio.sleep(0)
-        assert not session.runtime.mutex._is_owned()
-
-    run_with_fake_time(main())
 
 
 @pytest.mark.parametrize("lost", ["workers", "first step"])

@@ -43,7 +43,6 @@ OPTIONAL = {
     "_bootstrap": "a finalizer on one of the package's threads waits for its release",
     "_register_atexit": "a child of `multiprocessing` ends without waiting for its releases",
     "_delete": "a thread that began before gevent's patch ends with a KeyError in the log",
-    "_active_limbo_lock": "an interrupt while a thread starts may leave it locked",
     "_children": "the clean-up of work inside `gather` is cancelled again",
     "_fut_waiter": "a lost generator is looked for by polling",
 }

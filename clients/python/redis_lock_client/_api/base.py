@@ -5,7 +5,7 @@ import dataclasses
 import math
 from collections.abc import Callable
 from datetime import timedelta
-from typing import ClassVar, TypeVar
+from typing import ClassVar, Self
 
 from .._acquire.waiters import waiters_of
 from .._adapter.database import check_database
@@ -41,8 +41,6 @@ from .entry import Entry
 from .holds import Hold, Holds
 from .key_functions import ONLY_DECORATOR, PLACEHOLDER, NoHolds, check_key_function
 from .scopes import Owner, scope_of
-
-Self = TypeVar("Self", bound="BaseLock")
 
 
 class BaseLock:
@@ -117,13 +115,9 @@ class BaseLock:
     def held(self) -> bool:
         """Whether the lock is held, as far as this process knows without asking the server."""
         leases = [hold.lease for hold in self._holds.visible()]
-        try:
-            # Try `seems_held` first, which takes no mutex. Programs check often, and a signal
-            # handler that interrupts a check under the mutex could not wait for the server.
-            return bool(leases) and all(lease.seems_held or lease.is_held for lease in leases)
-        except BaseException:
-            self._runtime.recover()
-            raise
+        # Try `seems_held` first, which takes no mutex. Programs check often, and a signal handler
+        # that interrupts a check under the mutex could not wait for the server.
+        return bool(leases) and all(lease.seems_held or lease.is_held for lease in leases)
 
     def check(self) -> None:
         """Raises `LockLost` unless the lock is held. It sends nothing, so call it often."""
@@ -135,14 +129,14 @@ class BaseLock:
     def _lease(self) -> Lease:
         return self._holds.first(self._holds.visible()).lease
 
-    def _for_call(self: Self, arguments: tuple[object, ...], keywords: dict[str, object]) -> Self:
+    def _for_call(self, arguments: tuple[object, ...], keywords: dict[str, object]) -> Self:
         """Returns the lock to use for one call of a decorated function."""
         if self._key_function is None:
             return self
         key = self._key_function(*arguments, **keywords)
         return self._with_key(check_name("the result of the key's function", key))
 
-    def _with_key(self: Self, key: Name) -> Self:
+    def _with_key(self, key: Name) -> Self:
         # Copy the lock instead of constructing one, because a subclass may take other arguments.
         lock = copy.copy(self)
         lock._key_function = None
@@ -255,7 +249,7 @@ class BaseLock:
         return handle
 
     @classmethod
-    async def _resume(cls: type[Self], client: Client | Quorum, handle: str | bytes) -> Self:
+    async def _resume(cls, client: Client | Quorum, handle: str | bytes) -> Self:
         session = session_of(client, cls._runtime)
         parsed = handles.parse(session, handle)
         key = parsed.holder.name if isinstance(parsed.holder.name, str) else parsed.holder.key

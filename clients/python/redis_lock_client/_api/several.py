@@ -5,7 +5,7 @@ import dataclasses
 import math
 from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
-from typing import Any, ClassVar, NoReturn, TypeVar
+from typing import Any, ClassVar, NoReturn, Self
 
 from .._adapter.library import Client
 from .._adapter.quorum import Quorum
@@ -22,7 +22,6 @@ from .scopes import Owner
 
 # The hold of each key, in the order of the keys.
 Held = list[tuple[BaseLock, Hold]]
-Self = TypeVar("Self", bound="BaseMultiLock")
 
 
 class BaseMultiLock:
@@ -80,7 +79,7 @@ class BaseMultiLock:
         self._locks = [locks[encoded] for encoded in sorted(locks)]
         self._settings = self._locks[0]._settings
 
-    def _for_call(self: Self, arguments: tuple[object, ...], keywords: dict[str, object]) -> Self:
+    def _for_call(self, arguments: tuple[object, ...], keywords: dict[str, object]) -> Self:
         """Returns the lock to use for one call of a decorated function."""
         if self._keys_function is None:
             return self

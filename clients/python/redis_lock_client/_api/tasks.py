@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from datetime import timedelta
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, Self
 
 from .._acquire.waiters import waiters_of
 from .._adapter.library import Client
@@ -12,17 +12,12 @@ from .._info import Grant, LockInfo
 from .._lease import guards, inspection
 from .._protocol.commands import Name
 from .._protocol.settings import check_milliseconds
-from .._runtime.base import T
 from .._runtime.tasks import AsyncioRuntime
 from .._transport.session import session_of
 from . import decorators
 from .base import BaseLock
 from .cancellation import Canceller
 from .several import BaseMultiLock, release_all
-
-Self = TypeVar("Self", bound="AsyncLock")
-MultiSelf = TypeVar("MultiSelf", bound="AsyncMultiLock")
-P = ParamSpec("P")
 
 
 class AsyncLock(BaseLock):
@@ -71,7 +66,7 @@ class AsyncLock(BaseLock):
         return await self._export()
 
     @classmethod
-    async def resume(cls: type[Self], client: Client | Quorum, handle: str | bytes) -> Self:
+    async def resume(cls, client: Client | Quorum, handle: str | bytes) -> Self:
         """Takes over a lock from `export`, and returns it as a held lock object.
 
         Raises `LockLost` if the lock has ended meanwhile. Resume a handle only once.
@@ -89,11 +84,13 @@ class AsyncLock(BaseLock):
         """
         return await inspection.force_release(self._session(), grant)
 
-    def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+    def __call__[**P, T](
+        self, function: Callable[P, Awaitable[T]]
+    ) -> Callable[P, Coroutine[Any, Any, T]]:
         """As a decorator, runs each call of an async function under the lock."""
         return decorators.locked_async(self._for_call, function)
 
-    async def __aenter__(self: Self) -> Self:
+    async def __aenter__(self) -> Self:
         task = asyncio.current_task()
         if task is None:
             raise RuntimeError("AsyncLock must be used inside a task")
@@ -138,11 +135,13 @@ class AsyncMultiLock(BaseMultiLock):
         """Releases all keys, and returns whether all were held to the end."""
         return await release_all(self._releasable())
 
-    def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+    def __call__[**P, T](
+        self, function: Callable[P, Awaitable[T]]
+    ) -> Callable[P, Coroutine[Any, Any, T]]:
         """As a decorator, runs each call of an async function under the lock."""
         return decorators.locked_async(self._for_call, function)
 
-    async def __aenter__(self: MultiSelf) -> MultiSelf:
+    async def __aenter__(self) -> Self:
         task = asyncio.current_task()
         if task is None:
             raise RuntimeError("AsyncMultiLock must be used inside a task")

@@ -11,9 +11,8 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Hashable
 from contextvars import Context
-from typing import Any, ClassVar, Protocol, TypeVar
+from typing import Any, ClassVar, Protocol
 
-T = TypeVar("T")
 Job = Callable[[], Coroutine[Any, Any, None]]
 
 # A time limit is split into this many steps, and each step gives a busy event loop at least one
@@ -59,11 +58,6 @@ class Runtime(Guarded, ABC):
 
     @staticmethod
     @abstractmethod
-    def recover() -> None:
-        """Releases mutexes that a signal handler's exception has left locked on this thread."""
-
-    @staticmethod
-    @abstractmethod
     def domain() -> Hashable:
         """Returns a key that is equal for the callers in a process that can share a runtime."""
 
@@ -83,11 +77,6 @@ class Runtime(Guarded, ABC):
 
         This is false in a signal handler or finalizer that has interrupted work which the reply
         depends on.
-        """
-
-    async def reclaim_mutex(self) -> None:  # noqa: B027
-        """Frees a mutex that a signal handler's exception left locked, in runtimes where `recover`
-        cannot.
         """
 
     def is_exiting(self) -> bool:
@@ -174,8 +163,8 @@ class Runtime(Guarded, ABC):
         """Returns the result of a call into the Redis library, after awaiting it under asyncio."""
 
     @abstractmethod
-    async def attempt(self, work: Coroutine[Any, Any, T], seconds: float, steps: int) -> T:
+    async def attempt[T](self, work: Coroutine[Any, Any, T], seconds: float, steps: int) -> T:
         """Runs a job's I/O under a `time_limit`, and raises `TimeoutError` if that expires."""
 
     @abstractmethod
-    async def in_context(self, context: Context, work: Coroutine[Any, Any, T]) -> T: ...
+    async def in_context[T](self, context: Context, work: Coroutine[Any, Any, T]) -> T: ...

@@ -6,13 +6,12 @@ I/O runs in separate tasks, so that cancelling a caller never interrupts it.
 import asyncio
 import contextlib
 import math
-import sys
 from collections.abc import AsyncGenerator, Callable, Coroutine, Hashable
 from contextvars import Context
 from typing import Any, cast
 
 from .._protocol.constants import MIN_BACKOFF
-from .base import Job, Runtime, T
+from .base import Job, Runtime
 
 # A signal handler's exception can make asyncio drop a task's first step. If a job has not started
 # after this many seconds, `start` creates another task for it.
@@ -57,13 +56,6 @@ class AsyncioRuntime(Runtime):
         self._shutdown_hooks: list[AsyncGenerator[None]] = []
 
     @staticmethod
-    def recover() -> None:
-        """Does nothing.
-
-        A signal can leak the mutex in any task or callback, so `can_wait` checks instead.
-        """
-
-    @staticmethod
     def domain() -> Hashable:
         return id(asyncio.get_running_loop())
 
@@ -78,26 +70,7 @@ class AsyncioRuntime(Runtime):
     def can_wait(self) -> bool:
         # This thread may own the mutex already, if the garbage collector has interrupted the
         # package to close a coroutine inside its `async with`.
-        if not self.mutex._is_owned():  # type: ignore[attr-defined]
-            return True
-        # A signal handler's exception may also have leaked the mutex (python/cpython#148874). In
-        # that case a callback has to free it.
-        with contextlib.suppress(RuntimeError):
-            self._loop.call_soon_threadsafe(self._free_leaked_mutex, context=self._context)
-        return False
-
-    async def reclaim_mutex(self) -> None:
-        # A coroutine that is being closed must not suspend.
-        if not self.can_wait() and sys.exc_info()[0] is not GeneratorExit:
-            await asyncio.sleep(0)
-
-    def _free_leaked_mutex(self) -> None:
-        """Releases the mutex.
-
-        No code holds it between two callbacks of the loop, unless it was leaked.
-        """
-        while self.mutex._is_owned():  # type: ignore[attr-defined]
-            self.mutex.release()
+        return not self.mutex._is_owned()  # type: ignore[attr-defined]
 
     def defer(self, job: Job) -> bool:
         try:
@@ -168,7 +141,7 @@ class AsyncioRuntime(Runtime):
     async def result(self, call: Any) -> Any:
         return await call
 
-    async def attempt(self, work: Coroutine[Any, Any, T], seconds: float, steps: int) -> T:
+    async def attempt[T](self, work: Coroutine[Any, Any, T], seconds: float, steps: int) -> T:
         # `asyncio.timeout()` would count the lag of a busy loop, and discard a reply that has
         # already arrived.
         task = cast("asyncio.Task[None]", asyncio.current_task())
@@ -190,5 +163,5 @@ class AsyncioRuntime(Runtime):
             if has_expired:
                 task.uncancel()
 
-    async def in_context(self, context: Context, work: Coroutine[Any, Any, T]) -> T:
+    async def in_context[T](self, context: Context, work: Coroutine[Any, Any, T]) -> T:
         return await context.run(self._loop.create_task, work)

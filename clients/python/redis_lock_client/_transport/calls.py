@@ -56,7 +56,7 @@ async def call(
     Raises after an error reply, or after a few seconds without any reply.
     """
     if not session.can_send_in_place():
-        await session.check_can_wait()
+        session.check_can_wait()
     runtime, replied = session.runtime, session.runtime.event()
     allowance = Allowance(runtime, runtime.now(), ATTEMPT_TIMEOUT + GRACE)
     request = Request(

@@ -1,4 +1,4 @@
-"""Takes a lock in an exit handler, where Python 3.12 and later may be unable to start a thread."""
+"""Takes a lock in an exit handler, where Python may be unable to start a thread."""
 
 import atexit
 import os
