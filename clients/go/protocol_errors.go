@@ -78,11 +78,8 @@ func errorCode(err error) string {
 
 // errorText returns the server's text of an error reply, and "" for any other error.
 func errorText(err error) string {
-	if err == nil { // Return early, because errors.As would make reply escape to the heap.
-		return ""
-	}
-	var reply redis.Error
-	if !errors.As(err, &reply) || errors.Is(err, redis.Nil) {
+	reply, isReply := errors.AsType[redis.Error](err)
+	if !isReply || errors.Is(err, redis.Nil) {
 		return ""
 	}
 	return reply.Error()
@@ -105,7 +102,8 @@ func isTransient(err error) bool {
 	case "LOADING", "BUSY", "CLUSTERDOWN", "TRYAGAIN", "UNBLOCKED", "QUIET", "MOVED", "ASK":
 		return true
 	case "ERR":
-		return errors.As(err, &fullCoordinator{})
+		_, isFull := errors.AsType[fullCoordinator](err)
+		return isFull
 	case "NOQUORUM":
 		return !strings.Contains(err.Error(), "lock.quorum-max-ttl allows")
 	}

@@ -81,14 +81,12 @@ func (r *releaser) sendAll(entries []repeatedRelease) {
 		if !slots.take(r.ctx) {
 			break
 		}
-		pending.Add(1)
-		go func() {
-			defer pending.Done()
+		pending.Go(func() {
 			defer slots.give()
 			if !r.hasEnded(entry) {
 				r.send(r.ctx, entry.command)
 			}
-		}()
+		})
 	}
 	pending.Wait()
 }

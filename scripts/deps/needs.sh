@@ -139,11 +139,7 @@ need_for() { # OPTION
       ;;
     --apk)
       tool_sets+=(apk)
-      # Since 1.21, Go can fetch the release that a program needs. Debian 12 has 1.19.
-      if ! go version 2>/dev/null | grep -Eq 'go1\.(2[1-9]|[3-9][0-9])'; then
-        echo "The packer for Alpine takes Go 1.26.4 or newer: install it first." >&2
-        exit 1
-      fi
+      need golang-go go has go
       ;;
     --test-package)
       if [ "$(uname -s)" != Darwin ]; then

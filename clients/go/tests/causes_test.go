@@ -80,7 +80,8 @@ func TestARefusedCertificateIsNamed(t *testing.T) {
 	server.StartTLS()
 	defer server.Close()
 	wantCause(t, server.Listener.Addr().String(), func(err error) bool {
-		return errors.As(err, new(*tls.CertificateVerificationError))
+		_, isRejected := errors.AsType[*tls.CertificateVerificationError](err)
+		return isRejected
 	}, redislock.FailoverTimeout(3*time.Second)) // On a busy machine, checking a certificate can outlast the default.
 }
 

@@ -22,9 +22,7 @@ func TestShutdownInTheOrderOfTheReadmeKeepsAHeldLock(t *testing.T) {
 	waiter := acquireAndRelease(ctx, locks, "k")
 
 	var workers sync.WaitGroup
-	workers.Add(1)
-	go func() {
-		defer workers.Done()
+	workers.Go(func() {
 		if err := <-waiter; !errors.Is(err, redislock.ErrClosed) {
 			t.Error("the waiter got", err)
 		}
@@ -36,7 +34,7 @@ func TestShutdownInTheOrderOfTheReadmeKeepsAHeldLock(t *testing.T) {
 		if err := lock.Release(ctx); err != nil {
 			t.Error("the holder got", err)
 		}
-	}()
+	})
 	shutDown(locks, &workers, client)
 
 	if operator.Exists(ctx, "k").Val() != 0 {
@@ -60,13 +58,11 @@ func TestWaitBeforeCloseLetsHoldersAndWaitersTakeASecondLock(t *testing.T) {
 	var workers sync.WaitGroup
 	results := make([]error, 2)
 	for i := range results {
-		workers.Add(1)
-		go func() {
-			defer workers.Done()
+		workers.Go(func() {
 			results[i] = locks.Run(context.Background(), "first", func(ctx context.Context, _ *redislock.Lock) error {
 				return <-acquireAndRelease(ctx, locks, "second")
 			})
-		}()
+		})
 	}
 	workers.Wait()
 	check(t, locks.Close())

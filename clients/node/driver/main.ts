@@ -377,6 +377,4 @@ async function main(): Promise<void> {
   process.exit();
 }
 
-// Bun 1.3 has no default listener that prints the package's warnings.
-if (process.listenerCount("warning") === 0) process.on("warning", console.error);
 await main();

@@ -358,9 +358,7 @@ func (r request) contend(ctx context.Context) answer {
 	var workers sync.WaitGroup
 	counts := make(chan int64, r.Workers*r.Rounds)
 	for range r.Workers {
-		workers.Add(1)
-		go func() {
-			defer workers.Done()
+		workers.Go(func() {
 			for range r.Rounds {
 				lock, err := locks.Acquire(ctx, r.Key)
 				if err != nil {
@@ -372,7 +370,7 @@ func (r request) contend(ctx context.Context) answer {
 				inside.Add(-1)
 				lock.Release(ctx)
 			}
-		}()
+		})
 	}
 	workers.Wait()
 	close(counts)

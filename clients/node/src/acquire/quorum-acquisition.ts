@@ -33,9 +33,8 @@ export class QuorumAcquisition extends Acquisition<QuorumSession> {
     }
     if (wait === 0) return this.#ask(new LocalQueue(this.clock));
     const { queues } = this.session;
-    const queue = queues.get(key) ?? new LocalQueue(this.clock);
+    const queue = queues.getOrInsertComputed(key, () => new LocalQueue(this.clock));
     const waiter = () => this.wake?.();
-    queues.set(key, queue);
     queue.join(waiter);
     try {
       while (queue.head !== waiter && this.clock.now() < this.deadline) {

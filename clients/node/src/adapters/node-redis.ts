@@ -205,10 +205,7 @@ function duplicate(template: Promise<Single>, address?: Address): Connection {
   // A socket that is still connecting keeps the process alive despite `unref()`, so `close` aborts
   // it.
   const connecting = new AbortController();
-  let onBroken: (cause: unknown) => void = () => {};
-  const broken = new Promise((resolve) => {
-    onBroken = resolve;
-  });
+  const { promise: broken, resolve: onBroken } = Promise.withResolvers<unknown>();
   const ready = template.then(async (client) => {
     if (isClosed) throw new Error("the connection is closed");
     const { signal } = connecting;

@@ -23,12 +23,7 @@ const clock = new LazyClock();
 export function sessionOf(client: Client | Quorum): ServerSession | QuorumSession {
   if (!isQuorum(client)) return serverSessionOf(client);
   const adapters = client.coordinators.map((each) => serverSessionOf(each).adapter);
-  let session = quorums.get(client);
-  if (!session) {
-    session = new QuorumSession(adapters, clock);
-    quorums.set(client, session);
-  }
-  return session;
+  return quorums.getOrInsertComputed(client, () => new QuorumSession(adapters, clock));
 }
 
 /** Registers the session of a client that has its own adapter, such as a `MemoryServer`. */

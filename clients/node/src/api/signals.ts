@@ -6,8 +6,7 @@ const abortListeners = new WeakMap<AbortSignal, Set<() => void>>();
  * added, and warns if there are more than ten.
  */
 export function onAbort(signal: AbortSignal, listener: () => void): () => void {
-  const listeners = abortListeners.get(signal) ?? new Set();
-  abortListeners.set(signal, listeners);
+  const listeners = abortListeners.getOrInsertComputed(signal, () => new Set());
   if (listeners.size === 0) signal.addEventListener("abort", dispatchAbort);
   listeners.add(listener);
   return () => {

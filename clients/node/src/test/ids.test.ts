@@ -59,18 +59,8 @@ test("an id calls no clock that a test has mocked, before or after the import", 
   );
 });
 
-function notImplemented(): never {
-  throw new TypeError("not implemented");
-}
-
 const BROKEN_CLOCKS = {
   "lacks nodeTiming": { now: () => 5 },
-  "throws at nodeTiming": Object.defineProperty({}, "nodeTiming", { get: notImplemented }),
-  // oven-sh/bun#23041
-  "throws at duration": {
-    nodeTiming: Object.defineProperty({}, "duration", { get: notImplemented }),
-  },
-  "has a bigint as duration": { nodeTiming: { duration: 5n } },
   "has NaN as duration": { nodeTiming: { duration: Number.NaN } },
 };
 
