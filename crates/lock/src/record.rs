@@ -15,6 +15,7 @@
 
 use super::fence::Token;
 use smallvec::SmallVec;
+use std::fmt::NumBuffer;
 use std::rc::Rc;
 
 const MARKER: &[u8] = b"lk1:";
@@ -87,7 +88,7 @@ impl<'a> RequestId<'a> {
 
     /// Appends `<length>:<request>:`.
     pub(super) fn write_to(self, out: &mut EncodedBytes) {
-        out.extend_from_slice_copy(itoa::Buffer::new().format(self.0.len()).as_bytes());
+        out.extend_from_slice_copy(self.0.len().format_into(&mut NumBuffer::new()).as_bytes());
         out.push(b':');
         out.extend_from_slice_copy(self.0);
         out.push(b':');
@@ -165,9 +166,9 @@ impl<'a> Record<'a> {
     /// Serializes the record for storage.
     pub fn encode(&self) -> EncodedBytes {
         let mut out = EncodedBytes::new();
-        let mut digits = itoa::Buffer::new();
+        let mut digits = NumBuffer::new();
         let mut field = |out: &mut EncodedBytes, value: u64| {
-            out.extend_from_slice_copy(digits.format(value).as_bytes());
+            out.extend_from_slice_copy(value.format_into(&mut digits).as_bytes());
             out.push(b':');
         };
         out.extend_from_slice_copy(match self.request_id {

@@ -8,9 +8,9 @@ use super::key::assert_closed;
 use super::string::OwnedStr;
 use errno::{Errno, set_errno};
 use redis_module::raw;
-use scopeguard::defer;
 use std::ffi::CStr;
 use std::io::{self, ErrorKind};
+use std::mem::DropGuard;
 
 /// The reply to a command that the module called.
 #[derive(Debug)]
@@ -128,7 +128,7 @@ pub fn probe(ctx: Context<'_>, command: &CStr, flags: &CStr, words: &[&[u8]]) ->
     if flags.contains(&b'S') {
         filter.start::<ClearErrno>(ctx);
     }
-    defer! { filter.stop(ctx) }
+    let _stop = DropGuard::new((), |()| filter.stop(ctx));
     call_with(ctx, command, [flags, b"DE"], words)
 }
 

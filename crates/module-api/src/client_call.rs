@@ -8,9 +8,9 @@ use super::in_script::in_script;
 use super::key::assert_closed;
 use super::main_thread::MainThread;
 use redis_module::raw;
-use scopeguard::defer;
 use std::cell::Cell;
 use std::ffi::{CStr, c_int};
+use std::mem::DropGuard;
 use std::ptr;
 
 /// The result of [`Context::call_and_reply`].
@@ -93,7 +93,7 @@ impl<'c> Context<'c> {
         };
         let (words, count) = args.as_raw();
         let before = IS_RUNNING.0.replace(true);
-        defer! { IS_RUNNING.0.set(before) }
+        let _restore = DropGuard::new((), |()| IS_RUNNING.0.set(before));
         // SAFETY: this is a command's context. The `v` in `format` expects an array of strings and its length, and
         // `words` and `count` are that command's remaining arguments. The reply is sent before it is freed.
         //

@@ -13,8 +13,8 @@ use super::filter::{Filter, Listener, is_inside_script};
 use super::incoming::Incoming;
 use super::main_thread::MainThread;
 use super::other_modules::is_module_loaded;
-use scopeguard::defer;
 use std::cell::Cell;
+use std::mem::DropGuard;
 use std::ptr::NonNull;
 
 const SCRIPT: &[u8] = b"return redis.pcall('PING')";
@@ -27,7 +27,7 @@ static WORK: MainThread<Cell<Option<NonNull<()>>>> = MainThread(Cell::new(None))
 pub(crate) fn in_script<R>(ctx: Context<'_>, work: impl Fn() -> R) -> Option<R> {
     let mut filter = Filter::default();
     filter.start::<Script>(ctx);
-    defer! { filter.stop(ctx) }
+    let _stop = DropGuard::new((), |()| filter.stop(ctx));
     if ctx.is_in_script() {
         return Some(work());
     }
@@ -35,7 +35,7 @@ pub(crate) fn in_script<R>(ctx: Context<'_>, work: impl Fn() -> R) -> Option<R> 
     let mut work: &mut dyn FnMut() = &mut || result = Some(work());
     WORK.0.set(Some(NonNull::from(&mut work).cast()));
     {
-        defer! { WORK.0.set(None) }
+        let _restore = DropGuard::new((), |()| WORK.0.set(None));
         // The `!` flag is needed so that the writes made by `work` are replicated.
         call(ctx, c"EVAL_RO", c"!E", &[SCRIPT, b"0"]);
     }

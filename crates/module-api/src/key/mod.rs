@@ -14,9 +14,9 @@ use crate::context::Context;
 use crate::main_thread::MainThread;
 use crate::string::{Name, Str};
 use redis_module::raw;
-use scopeguard::defer;
 use std::cell::Cell;
 use std::ffi::c_int;
+use std::mem::DropGuard;
 use std::ops::Deref;
 use std::ptr;
 use view::READ;
@@ -38,7 +38,7 @@ pub(crate) fn assert_closed() {
 /// Runs `f` with `IS_OPEN` set, for a callback in which the server itself has opened a key.
 pub(crate) fn while_open<R>(f: impl FnOnce() -> R) -> R {
     let before = IS_OPEN.0.replace(true);
-    defer! { IS_OPEN.0.set(before) }
+    let _restore = DropGuard::new((), |()| IS_OPEN.0.set(before));
     f()
 }
 

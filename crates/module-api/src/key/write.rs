@@ -10,6 +10,7 @@ use crate::notifications::{EventClass, queue_event};
 use crate::string::{Name, OwnedStr, constant};
 use redis_module::raw;
 use std::ffi::{CStr, c_void};
+use std::fmt::NumBuffer;
 use std::ops::{Deref, DerefMut};
 use std::ptr;
 
@@ -23,7 +24,7 @@ fn score_text(score: f64) -> OwnedStr {
     #[expect(clippy::cast_precision_loss, reason = "that is what is checked")]
     let is_exact = (whole as f64).to_bits() == score.to_bits();
     if is_exact {
-        OwnedStr::new(itoa::Buffer::new().format(whole).as_bytes())
+        OwnedStr::new(whole.format_into(&mut NumBuffer::new()).as_bytes())
     } else {
         OwnedStr::new(format!("{score:e}").as_bytes())
     }
@@ -56,12 +57,12 @@ impl<'c> Key<'c> {
             // SAFETY: the handle is open for writing and has a value.
             unsafe { api!(RedisModule_SetAbsExpire(raw, deadline.unwrap_or(NEVER))) };
         }
-        let mut digits = itoa::Buffer::new();
+        let mut digits = NumBuffer::new();
         // The deadline is passed as text, which is cheaper than having the server format it.
         // SAFETY: the context and strings are valid. Each `s` in the format gets a server string, and each `b` a buffer
         // and its length.
         unsafe {
-            match deadline.map(|at| digits.format(at)) {
+            match deadline.map(|at| at.format_into(&mut digits)) {
                 Some(at) => api!(RedisModule_Replicate(
                     ctx,
                     c"SET".as_ptr(),
@@ -115,8 +116,8 @@ impl<'c> Key<'c> {
 
     /// Sets the key's expiry to the Unix time `at`, in milliseconds, like `PEXPIREAT key at`.
     pub fn expire_at(&mut self, at: i64) {
-        let mut digits = itoa::Buffer::new();
-        let digits = digits.format(at);
+        let mut digits = NumBuffer::new();
+        let digits = at.format_into(&mut digits);
         // SAFETY: the handle is open for writing, and the name is valid. The format `sb` gets a server string, then a
         // buffer and its length.
         unsafe {
