@@ -3,6 +3,7 @@
 mod executor;
 mod server;
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use executor::foreign_block_on;
@@ -157,8 +158,8 @@ fn a_guard_reports_its_loss_without_a_runtime() {
     let acquire = async { Lock::new("k").acquire(&connect(&server).await).await };
     let lock = runtime().block_on(acquire).unwrap();
     let write = foreign_block_on(lock.guarded::<()>(&redis::Cmd::incr("n", 1)));
-    assert!(matches!(write, Err(Error::Lost)));
+    assert_matches!(write, Err(Error::Lost));
     let extension = foreign_block_on(lock.extend(Duration::from_secs(60)));
-    assert!(matches!(extension, Err(Error::Lost)));
-    assert!(matches!(foreign_block_on(lock.export()), Err(Error::Lost)));
+    assert_matches!(extension, Err(Error::Lost));
+    assert_matches!(foreign_block_on(lock.export()), Err(Error::Lost));
 }

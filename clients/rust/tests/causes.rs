@@ -3,6 +3,7 @@
 
 mod server;
 
+use std::assert_matches;
 use std::fs;
 use std::net::TcpListener;
 use std::process::Command;
@@ -22,7 +23,7 @@ async fn assert_cause(locks: &Locks, words: &str) {
     let (tried, inspected) = tokio::join!(lock.try_acquire(locks), locks.inspect("k"));
     for error in [tried.unwrap_err(), inspected.unwrap_err()] {
         let text = error.to_string();
-        assert!(matches!(error, Error::Redis(_)), "{text}");
+        assert_matches!(error, Error::Redis(_), "{text}");
         assert!(text.contains(words) && !text.contains("no reply"), "{text}");
     }
 }
@@ -100,8 +101,6 @@ async fn a_wrong_password_of_a_coordinator_fails_at_once() -> Outcome {
     let url = coordinator.url().replace("//", "//job:wrong@");
     let locks = Locks::quorum([Client::open(url)?]);
     let outcome = Lock::new("k").acquire(&locks).await;
-    assert!(
-        matches!(outcome, Err(Error::Redis(error)) if error.kind() == redis::ErrorKind::AuthenticationFailed)
-    );
+    assert_matches!(outcome, Err(Error::Redis(error)) if error.kind() == redis::ErrorKind::AuthenticationFailed);
     Ok(())
 }

@@ -3,6 +3,7 @@
 
 mod server;
 
+use std::assert_matches;
 use std::pin::pin;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
@@ -174,12 +175,12 @@ async fn a_release_reports_a_loss_or_a_refusal_on_the_caller() -> Outcome {
     let events = Recorder::on(&locks);
     let guard = Lock::new("k").acquire(&locks).await?;
     server.call::<()>(&["DEL", "k"]);
-    assert!(matches!(guard.release().await, Err(Error::Lost)));
+    assert_matches!(guard.release().await, Err(Error::Lost));
     events.expect(&["k granted", "k lost: the server no longer has it"]);
 
     let guard = Lock::new("k").acquire(&locks).await?;
     server.call::<()>(&["ACL", "SETUSER", "default", "-lock.release"]);
-    assert!(matches!(guard.release().await, Err(Error::Redis(_))));
+    assert_matches!(guard.release().await, Err(Error::Redis(_)));
     events.expect(&["k granted", "k abandoned: .*no permissions.*command"]);
     Ok(())
 }

@@ -3,6 +3,7 @@
 
 mod server;
 
+use std::assert_matches;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -85,7 +86,7 @@ async fn a_loss_shows_right_after_a_blocked_runtime() -> Outcome {
     std::thread::sleep(ttl);
     assert!(!asked.is_held());
     assert!(lost.now_or_never().is_some());
-    assert!(matches!(released.release().await, Err(Error::Lost)));
+    assert_matches!(released.release().await, Err(Error::Lost));
     Ok(())
 }
 
@@ -140,7 +141,7 @@ async fn the_longest_durations_do_not_panic() -> Outcome {
     let lock = Lock::new("k").wait(Duration::MAX).keep(Duration::MAX);
     let _held = lock.acquire(&locks).await?;
     for lock in [lock.clone(), lock.ttl(Duration::MAX)] {
-        assert!(matches!(lock.acquire(&locks).await, Err(Error::Redis(_))));
+        assert_matches!(lock.acquire(&locks).await, Err(Error::Redis(_)));
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 mod executor;
 mod server;
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use executor::foreign_block_on;
@@ -170,7 +171,7 @@ async fn guarded_returns_an_error_reply_at_once() {
     for code in ["WRONGTYPE", "READONLY", "OOM"] {
         let lock = lock_failing_with(redis::make_extension_error(code.into(), None)).await;
         let outcome = write(&lock).now_or_never();
-        assert!(matches!(outcome, Some(Err(Error::Redis(_)))), "{code}");
+        assert_matches!(outcome, Some(Err(Error::Redis(_))), "{code}");
     }
 }
 
@@ -188,7 +189,7 @@ fn failed_guarded_write_returns_although_no_timer_fires() {
     runtime.block_on(async {
         let lock = lock_failing_with(broken_pipe()).await;
         let outcome = foreign_block_on(write(&lock));
-        assert!(matches!(outcome, Err(Error::Redis(_))));
+        assert_matches!(outcome, Err(Error::Redis(_)));
     });
 }
 
@@ -199,5 +200,5 @@ fn failed_guarded_write_does_not_panic_during_a_shutdown() {
     let (running, ended) = (runtime(), runtime().handle().clone());
     let lock = running.block_on(lock_failing_with(broken_pipe()));
     let outcome = ended.block_on(write(&lock));
-    assert!(matches!(outcome, Err(Error::Redis(_))));
+    assert_matches!(outcome, Err(Error::Redis(_)));
 }

@@ -6,6 +6,7 @@ mod server;
 use redis::{Client, InfoDict, cmd};
 use redis_lock_client::{Error, Lock, Locks};
 use server::{Server, wait_until};
+use std::assert_matches;
 
 type Outcome = Result<(), Box<dyn std::error::Error>>;
 
@@ -22,7 +23,7 @@ async fn a_failed_handshake_with_a_coordinator_leaks_no_connection() -> Outcome 
     for url in [wrong_password, wrong_database] {
         let locks = Locks::quorum([Client::open(url)?]);
         let outcome = Lock::new("k").try_acquire(&locks).await;
-        assert!(matches!(outcome, Err(Error::Redis(_))));
+        assert_matches!(outcome, Err(Error::Redis(_)));
         wait_until("all connections are closed", || connections(&server) == 0).await;
     }
     Ok(())

@@ -1,6 +1,7 @@
 //! Tests when a lease gets its renewal task. On a multi-threaded runtime, that normally happens
 //! only after the lock has been held for a moment.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use redis_lock_client::testing::MemoryServer;
@@ -79,7 +80,7 @@ fn a_lease_gets_its_task_on_the_runtime_of_its_holder() -> Outcome {
     drop(ending);
     running.block_on(async {
         timeout(PATIENCE, abandoned.lost()).await?;
-        assert!(matches!(abandoned.reenter(), Err(Error::Lost)));
+        assert_matches!(abandoned.reenter(), Err(Error::Lost));
         let first = kept.expires_at();
         until(|| kept.expires_at() > first).await?;
         Ok(kept.release().await?)

@@ -96,7 +96,7 @@ pub fn unsigned(bytes: &[u8], name: &'static str) -> Result<u64, Error> {
         return u64::try_from(value).map_err(|_| Error::Negative(name));
     }
     // Values above `i64::MAX` need a separate parser.
-    std::str::from_utf8(bytes)
+    str::from_utf8(bytes)
         .ok()
         .filter(|text| !text.starts_with(['0', '+']))
         .and_then(|text| text.parse().ok())

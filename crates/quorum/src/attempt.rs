@@ -46,7 +46,7 @@ impl Attempt {
         if digits.len() != DIGITS || !digits.iter().all(is_digit) {
             return None;
         }
-        let digits = std::str::from_utf8(digits).ok()?;
+        let digits = str::from_utf8(digits).ok()?;
         u64::from_str_radix(digits, 16).ok().map(Self)
     }
 }

@@ -1,6 +1,7 @@
 //! Requests from clients that a server does not block. Each must get exactly one reply, which a following `ECHO` shows.
 //! Otherwise a client takes the next command's reply for a token.
 
+use std::assert_matches;
 use testkit::guarding::scripted;
 use testkit::quorum_locking::{self, wait_free, wait_held};
 use testkit::waiters::{LONG, nobody_waits, queue, take};
@@ -35,7 +36,7 @@ fn only_reply(client: &mut Raw, request: impl ToWords) -> Reply {
 fn subscribers(server: &Server) -> [Raw; 3] {
     ["SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE"].map(|command| {
         let mut client = server.raw_resp3();
-        assert!(matches!(client.call((command, "news")), Reply::Push(_)));
+        assert_matches!(client.call((command, "news")), Reply::Push(_));
         client
     })
 }
@@ -102,7 +103,7 @@ on_every_server! {
             let is_refusal = |reply: &Reply| reply.is_nil() || reply.error_code().is_some();
             client.pipeline(["MULTI", request]);
             let replies = only_reply(&mut client, "EXEC");
-            assert!(matches!(replies.items(), [reply] if is_refusal(reply)), "{request}: {replies:?}");
+            assert_matches!(replies.items(), [reply] if is_refusal(reply), "{request}: {replies:?}");
             assert!(is_refusal(&only_reply(&mut client, scripted("call", &request.to_words()))), "{request}");
             assert!(is_refusal(&only_reply(&mut client, format!("RELAY {request}"))), "{request}");
 

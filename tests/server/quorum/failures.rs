@@ -1,6 +1,7 @@
 //! Quorum locks when nodes are slow, down, have lost data or hold other values, and when clients disconnect before
 //! their reply.
 
+use std::assert_matches;
 use testkit::quorum_locking::{ask, held, take, token, wait_asking, wait_free, wait_held};
 use testkit::waiters::{LONG, unload_module};
 use testkit::{
@@ -611,7 +612,7 @@ on_every_server! {
         no_quorum(&ask(&quorum[0], "o"));
         wait_free(&quorum);
         let reply = ask(&quorum[1], "o");
-        assert!(matches!(&reply, Reply::Error(text) if text.contains("lock.quorum-max-ttl")), "{reply:?}");
+        assert_matches!(&reply, Reply::Error(text) if text.contains("lock.quorum-max-ttl"));
         assert_eq!(quorum[1].call("CONFIG SET lock.quorum-max-ttl 1000000"), "OK");
         let token = take(&quorum[0], "o");
         wait_held(&quorum[..2], "o", token);

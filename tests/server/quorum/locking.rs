@@ -1,5 +1,6 @@
 //! Basic tests of quorum locks: the reply of each command, and what the nodes store.
 
+use std::assert_matches;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -197,7 +198,7 @@ on_every_server! {
             ("LOCK.QRENEW k o 2", "ERR ttl is too short for a quorum"),
         ] {
             let reply = node.call(command);
-            assert!(matches!(&reply, Reply::Error(text) if text.starts_with(error)), "{reply:?}");
+            assert_matches!(&reply, Reply::Error(text) if text.starts_with(error));
         }
         for command in
             ["LOCK.QACQUIRE k o 100000", "LOCK.QRENEW k o 100000", "LOCK.QRELEASE k o", "LOCK.QINFO k"]
@@ -209,7 +210,7 @@ on_every_server! {
                 command.split(' ').map(|word| format!("'{word}'")).collect();
             let script = format!("return redis.call({})", words.join(","));
             let reply = node.call(("EVAL", script.as_str(), 0));
-            assert!(matches!(&reply, Reply::Error(text) if text.contains(&error[4..])), "{reply:?}");
+            assert_matches!(&reply, Reply::Error(text) if text.contains(&error[4..]));
         }
         for node in quorum.iter() {
             assert_eq!(node.dbsize(), 0);

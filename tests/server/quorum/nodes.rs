@@ -5,6 +5,7 @@
 //! its token, and `UNVOTE` withdraws it. `EXTEND` renews a hold, `RELOCK` restores a missing one, and `END` releases
 //! it.
 
+use std::assert_matches;
 use std::ops::RangeInclusive;
 
 use testkit::sharing::{deadline_of, holders, members};
@@ -397,7 +398,7 @@ on_every_server! {
                 } else {
                     // The lock is shared, and `x` is not a holder. The node replies as if it were free, so a
                     // coordinator can restore `x`'s share.
-                    assert!(matches!(of_other.items(), [Reply::Int(-1), Reply::Int(_)]), "{of_other:?}");
+                    assert_matches!(of_other.items(), [Reply::Int(-1), Reply::Int(_)], "{of_other:?}");
                 }
                 witness.saw_nothing("renewals of others");
             }

@@ -2,6 +2,7 @@
 //! unloading.
 
 use super::setup::set;
+use std::assert_matches;
 use testkit::quorum_locking::{ask, held, take, token, wait_asking, wait_free, wait_held};
 use testkit::waiters::{LONG, unload_module};
 use testkit::{Quorum, Reply, Server, address, coordinator_path, on_every_server, wait_until};
@@ -42,11 +43,11 @@ on_every_server! {
             (&many.join(","), "there are more than 15 nodes"),
         ] {
             let reply = server.call(("CONFIG", "SET", "quorum.nodes", list));
-            assert!(matches!(&reply, Reply::Error(text) if text.contains(reason)), "{reply:?}");
+            assert_matches!(&reply, Reply::Error(text) if text.contains(reason));
             assert_eq!(get(&server, "quorum.nodes"), "127.0.0.1:1,[::1]:2,localhost:3");
         }
         let reply = server.call(("CONFIG", "SET", "quorum.nodes", b"a\xff:1"));
-        assert!(matches!(&reply, Reply::Error(text) if text.contains("not valid UTF-8")), "{reply:?}");
+        assert_matches!(&reply, Reply::Error(text) if text.contains("not valid UTF-8"));
         set(&server, "quorum.nodes", &many[..15].join(","));
         set(&server, "quorum.nodes", "");
         let none = Reply::Error("ERR quorum.nodes is not set".to_owned());
@@ -235,7 +236,7 @@ on_every_server! {
         client.send(("LOCK.QACQUIRE", "k", "b", LONG, "BLOCK", 0));
         wait_asking(node, 1);
         let refused = node.call("MODULE UNLOAD quorum");
-        assert!(matches!(refused, Reply::Error(_)), "{refused:?}");
+        assert_matches!(refused, Reply::Error(_));
         client.close();
         wait_asking(node, 0);
         assert_eq!(quorum[1].call("LOCK.QRELEASE k a"), 1);

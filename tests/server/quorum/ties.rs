@@ -3,6 +3,7 @@
 
 use super::relay::{Relay, behind};
 use super::setup::{coordinator, listed, node, set, wait_voting};
+use std::assert_matches;
 use testkit::quorum_locking::{ask, take, wait_free, wait_held};
 use testkit::waiters::LONG;
 use testkit::{Flavour, Raw, Reply, Server, on_every_server, on_servers, unix_micros, wait_until};
@@ -19,10 +20,7 @@ fn race(hosts: &[Server], name: &str, rounds: usize) {
         let replies: Vec<Reply> = clients.iter_mut().map(Raw::read).collect();
         let winners = replies.iter().filter(|reply| !reply.is_nil());
         let winners: Vec<&Reply> = winners.collect();
-        assert!(
-            matches!(winners[..], [Reply::Array(_)]),
-            "{key}: {replies:?}"
-        );
+        assert_matches!(winners[..], [Reply::Array(_)], "{key}: {replies:?}");
     }
 }
 

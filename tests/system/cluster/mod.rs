@@ -4,6 +4,7 @@ mod guard;
 mod migration;
 mod probes;
 
+use std::assert_matches;
 use testkit::{Flavour, Reply, Server, on_every_server, wait_until};
 
 /// A cluster node that does not require full slot coverage.
@@ -224,7 +225,7 @@ on_every_server! {
         assert!(single.read().as_int() > 0);
         // The source must not serve a retry either, since `{t}x` has moved.
         let again = several.call("LOCK.MACQUIRE 2 {t}x {t}y waiter 600000 BLOCK 0");
-        assert!(matches!(again.error_code(), Some("ASK" | "TRYAGAIN")), "{again:?}");
+        assert_matches!(again.error_code(), Some("ASK" | "TRYAGAIN"), "{again:?}");
         assert_eq!(source.call("LOCK.INFO {t}y").field("owners").items()[0], "other");
 
         for key in ["{t}y", "{t}z"] {

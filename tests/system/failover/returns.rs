@@ -1,6 +1,7 @@
 //! Tests in which a primary loses its replicas and gets one back. If that replica may have followed another primary
 //! meanwhile, it is called *untrusted*, and the primary starts a quiet time, in which it grants no new locks.
 
+use std::assert_matches;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -197,7 +198,7 @@ on_servers! {
         wait_until("the primary to distrust it", || {
             untrusted.acknowledge(old.info_number("replication", "master_repl_offset"));
             let reply = old.call("LOCK.ACQUIRE k b 1000");
-            assert!(matches!(reply.error_code(), Some("NOREPLICAS" | "QUIET")), "{reply:?}");
+            assert_matches!(reply.error_code(), Some("NOREPLICAS" | "QUIET"), "{reply:?}");
             old.info_number("lock", "lock_quiet_reason") == MAY_BE_REPLACED
         });
     }
@@ -263,7 +264,7 @@ on_every_server! {
             acknowledge();
             Some(old.raw().pipeline(requests)).filter(|replies| replies[0] == 0)
         });
-        assert!(matches!(replies[1].error_code(), Some("NOREPLICAS" | "QUIET")), "{replies:?}");
+        assert_matches!(replies[1].error_code(), Some("NOREPLICAS" | "QUIET"), "{replies:?}");
         assert_eq!(replies[2].error_code(), Some("NOREPLICAS"));
     }
 

@@ -5,6 +5,7 @@ use crate::settings::{Address, Settings};
 use lock::time::MonotonicMicros;
 use quorum::latency::LONGEST_WAIT;
 use redis::{Value, cmd};
+use std::assert_matches;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -281,7 +282,7 @@ fn oversized_reply_is_abandoned_and_its_request_reported_unknown() {
         assert!(sent < 100_000_000, "all of it is read");
         (!play.replies.is_empty()).then_some(())
     });
-    assert!(matches!(play.replies[..], [(1, Sent::Unknown(_))]));
+    assert_matches!(play.replies[..], [(1, Sent::Unknown(_))]);
 }
 
 #[test]
@@ -299,7 +300,7 @@ fn reconnect_resends_only_unanswered_requests_marked_may_repeat() {
     play.expect(&mut node, &ping(3));
     node.write_all(b":3\r\n").expect("an answer");
     let replies = play.wait_for(3);
-    assert!(matches!(replies[1], (2, Sent::Unknown(_))), "{replies:?}");
+    assert_matches!(replies[1], (2, Sent::Unknown(_)), "{replies:?}");
     assert_eq!(replies[2], (3, int(3)));
 }
 
@@ -327,8 +328,7 @@ fn refused_connection_fails_requests_until_node_listens_again() {
     play.listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     play.send(1, true);
     let replies = play.wait_for(1);
-    assert!(
-        matches!(&replies[0], (1, Sent::Failed(reason)) if reason.contains("refused")),
+    assert_matches!(&replies[0], (1, Sent::Failed(reason)) if reason.contains("refused"),
         "{replies:?}"
     );
     // The node keeps refusing connections, so the reconnect backoff grows. Each request must still get a result, either
@@ -368,10 +368,7 @@ fn timed_out_request_is_reported_overdue_and_later_with_its_result() {
     play.pass(TIMEOUT);
     drop(node);
     play.turn_until("end", |play| (play.late.len() == 2).then_some(()));
-    assert!(matches!(
-        play.late[1],
-        (3, Report::Late(Sent::Unknown(_), _))
-    ));
+    assert_matches!(play.late[1], (3, Report::Late(Sent::Unknown(_), _)));
 }
 
 #[test]
@@ -433,16 +430,13 @@ fn unanswered_login_fails_the_request_and_later_closes_the_connection() {
     play.pass(TIMEOUT - 1);
     assert!(play.is_silent());
     play.pass(1);
-    assert!(matches!(play.wait_for(1)[0], (1, Sent::Failed(_))));
+    assert_matches!(play.wait_for(1)[0], (1, Sent::Failed(_)));
     play.pass(LONGEST_WAIT - 1);
     assert!(play.link.fd().is_some() && play.late.is_empty());
     assert_eq!(play.link.next_wakeup(), None, "a timer keeps the module");
     play.pass(1);
     assert!(play.link.fd().is_none());
-    assert!(matches!(
-        play.late[..],
-        [(1, Report::Late(Sent::Unknown(_), _))]
-    ));
+    assert_matches!(play.late[..], [(1, Report::Late(Sent::Unknown(_), _))]);
 }
 
 #[test]
@@ -479,7 +473,7 @@ fn login_time_counts_against_request_timeout_only_for_a_resend() {
     play.pass(TIMEOUT / 2 - 1);
     assert!(play.is_silent());
     play.pass(1);
-    assert!(matches!(play.wait_for(1)[0], (1, Sent::Unknown(_))));
+    assert_matches!(play.wait_for(1)[0], (1, Sent::Unknown(_)));
 }
 
 #[test]

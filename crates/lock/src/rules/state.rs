@@ -205,7 +205,7 @@ impl<'a> ExclusiveHold<'a> {
 
     /// Interprets a single-field hash as a lock. Returns `None` unless `count` is a positive integer.
     pub fn of_hash(owner: Vec<u8>, count: &[u8], deadline: Option<Deadline>) -> Option<Self> {
-        let holds = std::str::from_utf8(count).ok()?.parse::<i64>().ok()?;
+        let holds = str::from_utf8(count).ok()?.parse::<i64>().ok()?;
         Some(Self {
             owner: Cow::Owned(owner),
             hold_count: u64::try_from(holds).ok().filter(|&holds| holds > 0)?,

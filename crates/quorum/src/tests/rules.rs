@@ -9,6 +9,7 @@ use lock::fence::Token;
 use lock::lease::{MAX_TTL_MS, Ttl};
 use lock::time::{MonotonicMicros, MonotonicMillis};
 use proptest::prelude::*;
+use std::assert_matches;
 use std::collections::VecDeque;
 
 const ATTEMPT: Attempt = Attempt(1);
@@ -379,7 +380,7 @@ fn failing_acquire_replies_as_soon_as_its_outcome_is_certain() {
         };
         match outcome {
             Some(outcome) => assert_eq!(told, outcome, "{replies:?}"),
-            None => assert!(matches!(told, Outcome::NoQuorum(_)), "{replies:?}"),
+            None => assert_matches!(told, Outcome::NoQuorum(_), "{replies:?}"),
         }
         assert!(round.is_done());
         for node in replies.len()..5 {
@@ -429,13 +430,13 @@ fn reply_of_the_wrong_kind_counts_as_node_failure() {
     for reply in [renewed(5), RELEASED, NodeReply::NotYours, NO_LOCK] {
         let mut round = begin(acquire(), 1);
         let steps = round.replied(0, reply, at(0));
-        assert!(matches!(outcomes(&steps)[..], [Outcome::NoQuorum(counts)] if counts.failed == 1));
+        assert_matches!(outcomes(&steps)[..], [Outcome::NoQuorum(counts)] if counts.failed == 1);
     }
     let mut round = begin(renew(), 1);
-    assert!(matches!(
+    assert_matches!(
         outcomes(&round.replied(0, granted(5), at(0)))[..],
         [Outcome::NoQuorum(_)]
-    ));
+    );
     let mut round = begin(acquire(), 1);
     assert_eq!(round.replied(1, granted(5), at(0)), []);
     assert_eq!(round.replied(usize::MAX, granted(5), at(0)), []);
@@ -455,8 +456,7 @@ fn renewal_succeeds_only_if_majority_replies_within_validity() {
     assert!(round.is_done());
 
     let steps = late.replied(1, renewed(5), at(LONGEST));
-    assert!(
-        matches!(steps[..], [Step::Reply(Outcome::NoQuorum(counts))] if counts.agreed == 2),
+    assert_matches!(steps[..], [Step::Reply(Outcome::NoQuorum(counts))] if counts.agreed == 2,
         "{steps:?}"
     );
     assert!(late.is_done());
@@ -475,10 +475,8 @@ fn renewal_needs_a_majority_with_the_same_token_and_attempt() {
         let steps = none.replied(2, NO_LOCK, at(0));
         assert_eq!(steps, [Step::Reply(Outcome::NoLock)]);
         let steps = round.replied(2, renewed(5), at(0));
-        assert!(matches!(
-            steps[0],
-            Step::Reply(Outcome::Renewed { token: told, .. }) if told == token(5)
-        ));
+        assert_matches!(steps[0],
+            Step::Reply(Outcome::Renewed { token: told, .. }) if told == token(5));
         // Nodes 0 and 2 renewed the same hold, with token 5. If node 1 has that hold under token 6, it must get a
         // `SETTLE` that corrects the token. If it has the hold of another attempt (`other`), it must get nothing.
         let settles = if second == other {
@@ -541,10 +539,7 @@ fn failed_renewal_distinguishes_no_lock_not_yours_and_noquorum() {
         [renewed(5), lost, bad],
         [NO_LOCK, lost, bad],
     ] {
-        assert!(
-            matches!(outcome(&replies), Outcome::NoQuorum(_)),
-            "{replies:?}"
-        );
+        assert_matches!(outcome(&replies), Outcome::NoQuorum(_), "{replies:?}");
     }
     // Node 0 lacks the lock and node 1 times out. The client may still hold the lock on nodes 1 and 2, so the round
     // must wait for node 2 before it reports the lock as lost.

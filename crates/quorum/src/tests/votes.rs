@@ -12,6 +12,7 @@ use lock::record::{Owner, Record, RequestId};
 use lock::rules::{ExclusiveHold, GrantWrite, LockState, Requester, StateAfterRelease};
 use lock::time::{MonotonicMicros, MonotonicMillis, Now, UnixMicros, UnixMillis};
 use proptest::prelude::*;
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 
 const LOCK: Lock<'_> = Lock { db: 0, key: b"k" };
@@ -476,7 +477,7 @@ fn node_refuses_other_votes_for_whole_lease_when_key_expires_early() {
     let first = ballot(false);
     let free = found(&LockState::Free, NOW);
     let voted = node.vote(&free, &first, token(5), None, &mut fence);
-    assert!(matches!(voted, Voted::Granted(..)), "{voted:?}");
+    assert_matches!(voted, Voted::Granted(..));
     let later = |ms: u64| {
         let monotonic = MonotonicMicros(NOW.monotonic.0 + ms * 1_000);
         found(&LockState::Free, Now { monotonic, ..NOW })
@@ -487,13 +488,13 @@ fn node_refuses_other_votes_for_whole_lease_when_key_expires_early() {
         assert_eq!(voted, Voted::Refused);
     }
     let voted = node.vote(&later(11), &other, token(6), None, &mut fence);
-    assert!(matches!(voted, Voted::Granted(..)), "{voted:?}");
+    assert_matches!(voted, Voted::Granted(..));
     // The attempt `other` now holds the lock. Delete its key. Unlike an early expiry, a deletion frees the lock at
     // once, so the attempt `first` must get the lock although the lease of `other` has not run out.
     node.key_deleted(LOCK, NOW);
     assert!(node.is_idle());
     let voted = node.vote(&later(12), &first, token(7), None, &mut fence);
-    assert!(matches!(voted, Voted::Granted(..)), "{voted:?}");
+    assert_matches!(voted, Voted::Granted(..));
 }
 
 #[test]
