@@ -69,7 +69,7 @@ func wantCause(t *testing.T, address string, isRight func(error) bool, options .
 func TestErrBusyDoesNotCallAFreeLockTaken(t *testing.T) {
 	inQuietTime := newServer(t, "--lock.max-ttl", "600000")
 	_, err := redislock.New(inQuietTime).Acquire(t.Context(), "k", redislock.Wait(time.Millisecond), redislock.FailoverTimeout(time.Minute))
-	if !errors.Is(err, redislock.ErrBusy) || err.Error() != "redislock: lock was not granted in time" {
+	if !errors.Is(err, redislock.ErrBusy) || !strings.Contains(err.Error(), "in time: the server has paused new locks (QUIET ") {
 		t.Error(err)
 	}
 }
@@ -80,7 +80,8 @@ func TestARefusedCertificateIsNamed(t *testing.T) {
 	server.StartTLS()
 	defer server.Close()
 	wantCause(t, server.Listener.Addr().String(), func(err error) bool {
-		return errors.As(err, new(*tls.CertificateVerificationError))
+		_, isRejected := errors.AsType[*tls.CertificateVerificationError](err)
+		return isRejected
 	}, redislock.FailoverTimeout(3*time.Second)) // On a busy machine, checking a certificate can outlast the default.
 }
 

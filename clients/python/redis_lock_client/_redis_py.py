@@ -17,6 +17,7 @@ from redis.exceptions import LockNotOwnedError
 from ._acquire.acquisition import busy
 from ._acquire.server import ServerAcquisition
 from ._acquire.waiters import waiters_of
+from ._adapter.database import check_database
 from ._errors import Deadlock, LockBusy, QueueFull, logger
 from ._info import Grant
 from ._lease.inspection import inspect
@@ -79,13 +80,14 @@ class Operations:
         # Check the release script now. Refusing it only at the release would leave the lock held.
         _refuse_own_script(lock, "release")
         _warn_of_own_acquire(lock.__class__)
+        check_database(lock.redis)
         owner = self._session.encode(
             check_name("token", uuid.uuid4().hex if token is None else token)
         )
         settings = self._settings(blocking, wait)
         watch = watch_if_observed(self._session, self._key)
         try:
-            await self._session.check_can_wait()
+            self._session.check_can_wait()
             await self._wait(settings, owner, lock.sleep if sleep is None else sleep, watch)
         except BaseException as error:
             if watch:
@@ -116,7 +118,7 @@ class Operations:
     async def owned(self) -> bool:
         if (token := getattr(self._lock.local, "token", None)) is None:
             return False
-        if self._session.can_send_in_place() or await self._session.prepare_to_wait():
+        if self._session.can_send_in_place() or self._session.prepare_to_wait():
             return await self._own_grant() is not None
         return self._seems_owned(self._session.encode(token))
 
@@ -149,7 +151,7 @@ class Operations:
             may_defer = not session.borrowed or session.borrowed.is_thread_safe
             if may_defer and session.runtime.defer(lambda: self._release_unattended(holder)):
                 return
-            await session.check_can_wait()
+            session.check_can_wait()
         await self._release(holder)
 
     async def _release_unattended(self, holder: Holder) -> None:
