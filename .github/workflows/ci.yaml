@@ -59,6 +59,11 @@ jobs:
           micromamba create --yes --channel conda-forge --prefix "$RUNNER_TEMP/languages" python=3.15 pip nodejs=26 openjdk=25
           echo "$RUNNER_TEMP/languages/bin" >>"$GITHUB_PATH"
           echo "JAVA_HOME=$RUNNER_TEMP/languages/lib/jvm" >>"$GITHUB_ENV"
+      # conda-forge has no Maven 3.10, so the runner's older Maven fetches it.
+      - run: |
+          mvn --quiet --batch-mode dependency:unpack -Dartifact=org.apache.maven:apache-maven:3.10.3:tar.gz:bin -DoutputDirectory="$RUNNER_TEMP"
+          echo "$RUNNER_TEMP/apache-maven-3.10.3/bin" >>"$GITHUB_PATH"
+        working-directory: ${{ runner.temp }}
       - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
         id: servers
         with:

@@ -8,6 +8,7 @@ components=
 tool_sets=()
 uses_python=
 uses_node=
+uses_java=
 only_packs=
 
 # need APT-PACKAGE BREW-FORMULA CHECK [ARG...]: notes the package as missing when CHECK fails.
@@ -34,10 +35,8 @@ need_postgres() {
   has initdb >/dev/null || need postgresql postgresql any_file '/usr/lib/postgresql/*/bin/initdb'
 }
 
-need_java() {
-  need default-jdk-headless openjdk has javac
-  need maven maven has mvn
-}
+# Few systems have packages that are new enough, so check_versions names the remedy instead.
+need_java() { uses_java=yes; }
 
 # A minimal Rust toolchain comes without these two.
 need_rust_linters() {

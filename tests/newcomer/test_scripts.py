@@ -102,6 +102,12 @@ class Scripts(unittest.TestCase):
         offer = {"apt-cache": "echo '  Candidate: 20.19.2+dfsg-1'"}
         self.assert_refuses(command, offer, "apt offers 20.19.2")
 
+    def test_a_jdk_or_maven_that_is_too_old_or_missing_is_refused(self):
+        command = "scripts/install-deps --java"
+        old = {"javac": "echo javac 21.0.9", "mvn": "echo Apache Maven 3.9.16"}
+        self.assert_refuses(command, old, "21.0.9", "openjdk=25", "3.9.16", "Maven 3.10")
+        self.assert_refuses(command, {}, "JDK 25 or later (found none)", "Maven 3.10")
+
     def test_a_named_server_counts_instead_of_the_systems(self):
         old, new = OLD_REDIS["redis-server"], DEBIAN["redis-server"]
         for command in ("REDIS_SERVER=$HOME/other make run", "make test ON=$HOME/other"):

@@ -260,11 +260,8 @@ class AutoConfigurationTest {
     }
 
     private void start() {
-        // Boot 2 has the shorter name.
         Map<String, Object> settings =
                 Map.of(
-                        "spring.redis.port",
-                        server.port,
                         "spring.data.redis.port",
                         server.port,
                         "spring.data.redis.repositories.enabled",

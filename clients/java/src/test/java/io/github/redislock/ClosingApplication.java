@@ -22,8 +22,6 @@ final class ClosingApplication {
     private final Thread shutdown = new Thread(context::close);
 
     ClosingApplication() throws Exception {
-        // Boot 2 has the shorter name.
-        properties.put("spring.redis.port", server.port);
         properties.put("spring.data.redis.port", server.port);
         properties.put("spring.data.redis.repositories.enabled", false);
         context.getEnvironment()

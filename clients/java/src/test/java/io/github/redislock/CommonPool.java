@@ -4,7 +4,6 @@ import java.io.IOException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Callable;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ForkJoinPool;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.Semaphore;
@@ -14,10 +13,7 @@ import java.util.concurrent.locks.Lock;
 final class CommonPool {
     private CommonPool() {}
 
-    /**
-     * Starts a JVM whose common pool has two workers. With only one, as on two cores, {@link
-     * CompletableFuture} does not use that pool before JDK 25.
-     */
+    /** Starts a JVM whose common pool has two workers, on any machine. */
     static ChildJvm start(Class<?> main, String... arguments) throws IOException {
         List<String> words = new ArrayList<>(List.of("-XX:ActiveProcessorCount=3", main.getName()));
         words.addAll(List.of(arguments));

@@ -198,11 +198,7 @@ class ConfigurationsTest {
         context.getDefaultListableBeanFactory().registerDisposableBean("hidden", hidden);
         Map<String, Object> named =
                 new HashMap<>(Map.of("spring.data.redis.repositories.enabled", false));
-        properties.forEach(
-                (name, value) -> {
-                    named.put("spring.redis." + name, value);
-                    named.put("spring.data.redis." + name, value);
-                });
+        properties.forEach((name, value) -> named.put("spring.data.redis." + name, value));
         context.getEnvironment()
                 .getPropertySources()
                 .addFirst(new MapPropertySource("test", named));

@@ -14,8 +14,6 @@ import io.github.redislock.testing.MemoryServer;
 
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
-import org.junit.jupiter.api.condition.EnabledForJreRange;
-import org.junit.jupiter.api.condition.JRE;
 import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
@@ -64,19 +62,6 @@ class ForkJoinBatchTest {
     void aWaitPausesOnlyWhileWorkersAreScarce() throws Exception {
         try (ChildJvm child = CommonPool.start(PausesProgram.class)) {
             assertTrueOnlyInTheBurst("pauses", child);
-        }
-    }
-
-    /** Later JDKs have no security manager. */
-    @Test
-    @EnabledForJreRange(max = JRE.JAVA_21)
-    void workersWithoutPermissionsCanWait() throws Exception {
-        try (ChildJvm child =
-                new ChildJvm(
-                        System.getProperty("java.class.path"),
-                        "-Djava.security.manager",
-                        SpareWorkersProgram.class.getName())) {
-            assertTrueOnlyInTheBurst("scarce", child);
         }
     }
 

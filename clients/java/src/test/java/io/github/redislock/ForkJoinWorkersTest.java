@@ -3,6 +3,7 @@ package io.github.redislock;
 import static io.github.redislock.ServerProcess.waitUntil;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -99,12 +100,10 @@ class ForkJoinWorkersTest {
                             return Thread.interrupted();
                         });
         interrupt(stopsPool);
-        boolean isStillInterrupted = waiter.get();
-        // On JDK 17, each worker that leaves a stopped pool interrupts the others again.
-        assertTrue(stopsPool || !isStillInterrupted);
+        assertFalse(waiter.get());
     }
 
-    /** On JDK 25, a stopped pool refuses a managed block with an {@link InterruptedException}. */
+    /** A stopped pool refuses a managed block with an {@link InterruptedException}. */
     @Test
     void lockWaitsOnAPoolThatHasAlreadyStopped() throws Exception {
         Future<String> waiter =
@@ -130,7 +129,7 @@ class ForkJoinWorkersTest {
         } else {
             workers.get(0).interrupt();
         }
-        // On JDK 21, shutdownNow can return first and leave the interrupts to an idle worker.
+        // shutdownNow can return first and leave the interrupts to an idle worker.
         waitUntil("the worker is interrupted", () -> interrupted.contains(workers.get(0)));
     }
 

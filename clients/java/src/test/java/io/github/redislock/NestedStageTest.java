@@ -244,7 +244,7 @@ class NestedStageTest {
 
     @Test
     void aStageThatFollowsTheRemedyRunsAfterTheHolder() throws Exception {
-        ExecutorService fixedPool = Executors.newFixedThreadPool(2); // NOPMD: closeable since 19
+        ExecutorService fixedPool = Executors.newFixedThreadPool(2); // NOPMD: close() can hang
         try {
             CompletableFuture<Void> future = new CompletableFuture<>();
             CompletableFuture<Void> onPool =

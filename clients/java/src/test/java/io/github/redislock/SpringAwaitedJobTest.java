@@ -7,7 +7,6 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
-import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import io.lettuce.core.resource.ClientResources;
 import io.lettuce.core.resource.NettyCustomizer;
@@ -27,7 +26,6 @@ import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.beans.factory.annotation.Value;
 import org.springframework.beans.factory.config.BeanFactoryPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
-import org.springframework.context.Lifecycle;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Import;
@@ -55,10 +53,6 @@ import java.util.stream.Stream;
  */
 @Timeout(120)
 class SpringAwaitedJobTest {
-    /** It is so from Boot 3.2 on. */
-    private static final boolean SPRING_STOPS_FACTORIES =
-            Lifecycle.class.isAssignableFrom(LettuceConnectionFactory.class);
-
     private final ClosingApplication application = new ClosingApplication();
     private final AnnotationConfigApplicationContext context = application.context;
     private final ServerProcess server = application.server;
@@ -75,7 +69,7 @@ class SpringAwaitedJobTest {
     static class OwnFactory {
         @Bean
         LettuceConnectionFactory factory(
-                @Value("${spring.redis.port}") int port, ClientResources resources) {
+                @Value("${spring.data.redis.port}") int port, ClientResources resources) {
             return new LettuceConnectionFactory(
                     new RedisStandaloneConfiguration(ServerProcess.HOST, port),
                     LettuceClientConfiguration.builder().clientResources(resources).build());
@@ -105,7 +99,7 @@ class SpringAwaitedJobTest {
     static class LettuceSubclass {
         @Bean
         LettuceConnectionFactory factory(
-                @Value("${spring.redis.port}") int port, ClientResources resources) {
+                @Value("${spring.data.redis.port}") int port, ClientResources resources) {
             return new LettuceConnectionFactory(
                     new RedisStandaloneConfiguration(ServerProcess.HOST, port),
                     LettuceClientConfiguration.builder().clientResources(resources).build()) {};
@@ -121,7 +115,7 @@ class SpringAwaitedJobTest {
 
     static class JedisSubclass {
         @Bean
-        JedisConnectionFactory factory(@Value("${spring.redis.port}") int port) {
+        JedisConnectionFactory factory(@Value("${spring.data.redis.port}") int port) {
             return new JedisConnectionFactory(
                     new RedisStandaloneConfiguration(ServerProcess.HOST, port)) {};
         }
@@ -149,7 +143,6 @@ class SpringAwaitedJobTest {
     @ParameterizedTest
     @MethodSource("factories")
     void aJobReconnectsAndOpensANewConnection(String client, Class<?> factory) throws Exception {
-        assumeTrue(System.getenv().getOrDefault("SPRING_CLIENTS", client).contains(client));
         application.properties.put("spring.data.redis.client-type", client);
         application.start(factory);
         RedisLocks locks = application.locks();
@@ -256,25 +249,21 @@ class SpringAwaitedJobTest {
 
     @ParameterizedTest
     @ValueSource(classes = {SpringShutdownTest.Application.class, FactoryBesideListener.class})
-    void aJobsTemplateWorksUnlessSpringHasStoppedTheFactory(Class<?> factory) throws Exception {
+    void aJobReleasesAlthoughSpringHasStoppedItsTemplate(Class<?> factory) throws Exception {
         application.start(factory);
         StringRedisTemplate redis = context.getBean(StringRedisTemplate.class);
         LockHandle held = application.locks().get("job").acquire();
         assertTrue(
                 application.duringShutdown(
                         () -> {
-                            if (SPRING_STOPS_FACTORIES) {
-                                assertThrows(
-                                        IllegalStateException.class, () -> redis.hasKey("job"));
-                            } else {
-                                assertTrue(redis.hasKey("job"));
-                            }
+                            assertThrows(IllegalStateException.class, () -> redis.hasKey("job"));
+
                             return held.release();
                         }));
     }
 
     @Test
-    void aReadThatEndsOnlyWithTheFactoryOutlastsTheWaitBeforeBoot32() throws Exception {
+    void aBlockingReadEndsBeforeTheWaitForJobs() throws Exception {
         application.start(FactoryBesideListener.class);
         application.locks();
         StringRedisTemplate redis = context.getBean(StringRedisTemplate.class);
@@ -283,7 +272,7 @@ class SpringAwaitedJobTest {
         waitUntil("it blocks", () -> server.info("blocked_clients") == 1);
         application.duringShutdown(
                 () -> {
-                    waitUntil("only a stop ends it", () -> read.isDone() == SPRING_STOPS_FACTORIES);
+                    waitUntil("the factory's stop ends it", read::isDone);
                     return null;
                 });
         assertThrows(ExecutionException.class, read::get);

@@ -14,7 +14,7 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.MethodSource;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.beans.factory.DisposableBean;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.data.redis.connection.RedisConnectionFactory;
@@ -43,10 +43,6 @@ class SpringConnectorTest {
 
     SpringConnectorTest() throws Exception {}
 
-    static String[] clients() {
-        return System.getenv().getOrDefault("SPRING_CLIENTS", "lettuce jedis").split(" ");
-    }
-
     @AfterEach
     void close() {
         context.close();
@@ -54,7 +50,7 @@ class SpringConnectorTest {
     }
 
     @ParameterizedTest
-    @MethodSource("clients")
+    @ValueSource(strings = {"lettuce", "jedis"})
     void holdersAndWaitersSurviveStopAndStart(String client) throws Exception {
         RedisLock lock =
                 start(factory(client, server.port, 0))
@@ -72,7 +68,7 @@ class SpringConnectorTest {
     }
 
     @ParameterizedTest
-    @MethodSource("clients")
+    @ValueSource(strings = {"lettuce", "jedis"})
     void shutdownLetsWorkUnlockAndLeavesNothingBehind(String client) throws Exception {
         RedisLocks locks = start(factory(client, server.port, 0));
         locks.get("held").lock();
@@ -94,7 +90,7 @@ class SpringConnectorTest {
     }
 
     @ParameterizedTest
-    @MethodSource("clients")
+    @ValueSource(strings = {"lettuce", "jedis"})
     void theApplicationStartsBeforeItsServerAndUsesItsDatabase(String client) throws Exception {
         int port = ServerProcess.freePort();
         RedisLock lock = start(factory(client, port, 3)).get("k");
@@ -106,7 +102,7 @@ class SpringConnectorTest {
     }
 
     @ParameterizedTest
-    @MethodSource("clients")
+    @ValueSource(strings = {"lettuce", "jedis"})
     void aQuorumStartsWhileACoordinatorIsDown(String client) throws Exception {
         try (ServerProcess coordinator = server.startCoordinator()) {
             RedisConnectionFactory down = factory(client, ServerProcess.freePort(), 0);

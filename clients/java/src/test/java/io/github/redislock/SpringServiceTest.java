@@ -1,7 +1,6 @@
 package io.github.redislock;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
@@ -10,7 +9,6 @@ import org.junit.jupiter.api.condition.EnabledIfEnvironmentVariable;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
-import org.springframework.util.ClassUtils;
 
 import java.io.File;
 import java.io.IOException;
@@ -55,7 +53,6 @@ class SpringServiceTest {
 
     @Test
     void aJobKeepsItsLockUnderAotWithARegistryThatPushes(@TempDir Path folder) throws Exception {
-        assumeTrue(ClassUtils.isPresent(AOT, null));
         String out = folder.toString();
         try (ChildJvm processor =
                 new ChildJvm(

@@ -7,7 +7,6 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
-import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import io.lettuce.core.RedisClient;
 import io.micrometer.core.instrument.MeterRegistry;
@@ -45,7 +44,6 @@ import org.springframework.scheduling.annotation.EnableScheduling;
 import org.springframework.scheduling.annotation.Scheduled;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
-import org.springframework.util.ClassUtils;
 
 import java.lang.reflect.Proxy;
 import java.nio.file.Files;
@@ -132,7 +130,6 @@ class SpringShutdownTest {
     @ParameterizedTest
     @ValueSource(strings = {"lettuce", "jedis"})
     void aLockIsRenewedWhileBootsExecutorAwaitsItsJob(String client) throws Exception {
-        assumeTrue(System.getenv().getOrDefault("SPRING_CLIENTS", client).contains(client));
         properties.put("spring.data.redis.client-type", client);
         properties.put("ttl", "9s");
         start(Export.class);
@@ -186,14 +183,7 @@ class SpringShutdownTest {
         @Scheduled(fixedDelay = 600_000)
         @SchedulerLock(name = "report")
         public void run() throws InterruptedException {
-            // Before Spring 6.1, the shutdown interrupts scheduled jobs.
-            while (work.ended.getCount() > 0) {
-                try {
-                    work.run();
-                } catch (InterruptedException ignored) {
-                    // The job finishes its work.
-                }
-            }
+            work.run();
         }
     }
 
@@ -224,7 +214,7 @@ class SpringShutdownTest {
         private volatile boolean isDestroyed;
 
         @Bean
-        RedisConnectionFactory factory(@Value("${spring.redis.port}") int port) {
+        RedisConnectionFactory factory(@Value("${spring.data.redis.port}") int port) {
             hidden = new LettuceConnectionFactory(ServerProcess.HOST, port);
             hidden.afterPropertiesSet();
             return (RedisConnectionFactory)
@@ -279,7 +269,7 @@ class SpringShutdownTest {
         @Autowired Poller poller;
 
         @Bean
-        LettuceConnectionFactory factory(@Value("${spring.redis.port}") int port) {
+        LettuceConnectionFactory factory(@Value("${spring.data.redis.port}") int port) {
             return new LettuceConnectionFactory(ServerProcess.HOST, port);
         }
     }
@@ -327,7 +317,7 @@ class SpringShutdownTest {
         @Autowired AuditedSecrets secrets;
 
         @Bean
-        LettuceConnectionFactory factory(@Value("${spring.redis.port}") int port) {
+        LettuceConnectionFactory factory(@Value("${spring.data.redis.port}") int port) {
             return new LettuceConnectionFactory(ServerProcess.HOST, port);
         }
     }
@@ -343,7 +333,7 @@ class SpringShutdownTest {
     static class AuditedFactory {
         @Bean
         LettuceConnectionFactory factory(
-                @Value("${spring.redis.port}") int port, @Lazy Audit audit) {
+                @Value("${spring.data.redis.port}") int port, @Lazy Audit audit) {
             return new LettuceConnectionFactory(ServerProcess.HOST, port) {
                 @Override
                 public void destroy() {
@@ -374,7 +364,7 @@ class SpringShutdownTest {
     static class FactoryBesideMeters {
         @Bean
         @DependsOn("meters")
-        LettuceConnectionFactory factory(@Value("${spring.redis.port}") int port) {
+        LettuceConnectionFactory factory(@Value("${spring.data.redis.port}") int port) {
             return new LettuceConnectionFactory(ServerProcess.HOST, port);
         }
     }
@@ -466,7 +456,7 @@ class SpringShutdownTest {
         @Autowired private Work work;
 
         @Bean
-        LettuceConnectionFactory factory(@Value("${spring.redis.port}") int port) {
+        LettuceConnectionFactory factory(@Value("${spring.data.redis.port}") int port) {
             return new LettuceConnectionFactory(ServerProcess.HOST, port);
         }
 
@@ -487,7 +477,7 @@ class SpringShutdownTest {
 
     static class FactoryOfItsOwnClass {
         @Bean
-        LettuceConnectionFactory factory(@Value("${spring.redis.port}") int port) {
+        LettuceConnectionFactory factory(@Value("${spring.data.redis.port}") int port) {
             return new LettuceConnectionFactory(ServerProcess.HOST, port);
         }
     }
@@ -545,9 +535,6 @@ class SpringShutdownTest {
                 Files.readString(source)
                         .replaceAll("\\s", "")
                         .contains(shown.replaceAll("\\s", "")));
-        assumeTrue(
-                ClassUtils.isPresent(
-                        "org.springframework.boot.task.ThreadPoolTaskExecutorBuilder", null));
         start(ExecutorOfThePage.class, Export.class, OwnLocks.class);
         assertExportOutlastsShutdown();
     }
@@ -560,7 +547,7 @@ class SpringShutdownTest {
         }
 
         @Bean
-        RedisClient client(@Value("${spring.redis.port}") int port) {
+        RedisClient client(@Value("${spring.data.redis.port}") int port) {
             return RedisClient.create("redis://" + ServerProcess.HOST + ":" + port);
         }
 
@@ -605,8 +592,6 @@ class SpringShutdownTest {
     }
 
     private void start(Class<?>... beans) {
-        // Boot 2 has the shorter name.
-        properties.put("spring.redis.port", server.port);
         properties.put("spring.data.redis.port", server.port);
         properties.put("spring.data.redis.repositories.enabled", false);
         properties.put("spring.task.execution.shutdown.await-termination", true);

@@ -7,7 +7,6 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
-import org.springframework.core.SpringVersion;
 
 import java.io.File;
 import java.nio.file.Files;
@@ -79,14 +78,12 @@ class WithLockModulePathTest {
         String roots = hasObjenesis ? "ALL-MODULE-PATH,jdk.unsupported" : "ALL-MODULE-PATH";
         String output = runShop(roots, "");
 
-        boolean isSpring5 = SpringVersion.getVersion().startsWith("5.");
         assertEquals(
                 List.of(
                         "interface proxy holds [exported]",
                         "class proxy holds [opened]",
                         (hasObjenesis ? "class" : "interface") + " proxy holds [injected]",
-                        (hasObjenesis && isSpring5 ? "class" : "interface")
-                                + " proxy holds [qualified]",
+                        "interface proxy holds [qualified]",
                         "class proxy holds [exported]"),
                 output.lines().filter(line -> line.contains(" proxy holds ")).toList(),
                 output);

@@ -6,12 +6,9 @@ import io.github.redislock.RedisLocks;
 
 import org.json.JSONObject;
 
-import java.lang.reflect.Method;
 import java.time.Duration;
 import java.util.List;
 import java.util.Random;
-import java.util.concurrent.Callable;
-import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 
@@ -26,46 +23,6 @@ final class Churn {
     Churn(RedisLocks locks, JSONObject request) {
         this.locks = locks;
         this.request = request;
-    }
-
-    /**
-     * Starts a thread that keeps suspending random threads for a moment, to force unusual
-     * interleavings. This does nothing from Java 20 on, where {@code Thread.suspend} no longer
-     * works.
-     */
-    static void forceSwitches(long seed) throws ReflectiveOperationException {
-        if (Runtime.version().feature() >= 20) {
-            return;
-        }
-        Method suspend = Thread.class.getMethod("suspend");
-        Method resume = Thread.class.getMethod("resume");
-        Random random = new Random(seed);
-        Callable<Void> disturb =
-                () -> {
-                    Thread[] threads = new Thread[256];
-                    while (true) {
-                        Thread thread = threads[random.nextInt(Thread.enumerate(threads))];
-                        // Compute the pause first: between suspend and resume, this thread must not
-                        // need a mutex that the suspended thread may hold.
-                        long pause = random.nextLong(200_000);
-                        if (!thread.equals(Thread.currentThread())
-                                && thread.getState() == Thread.State.RUNNABLE) {
-                            suspend.invoke(thread);
-                            LockSupport.parkNanos(pause);
-                            resume.invoke(thread);
-                        }
-                        LockSupport.parkNanos(pause);
-                    }
-                };
-        // Warm up the reflective calls. They load classes at first, which could need a mutex of a
-        // suspended thread.
-        Thread idle = new Thread();
-        for (int call = 0; call < 50; call++) {
-            suspend.invoke(idle);
-            resume.invoke(idle);
-        }
-        LockSupport.parkNanos(1);
-        Driver.NEW_THREAD.execute(new FutureTask<>(disturb));
     }
 
     /** Runs the loop, and returns how many rounds it completed. */

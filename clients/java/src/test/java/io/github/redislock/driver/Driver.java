@@ -252,9 +252,6 @@ public final class Driver {
             open(request, request.getString("kind"), request.getInt("port"));
             locks = new RedisLocks(application.connector());
         }
-        if (!request.isNull("seed")) {
-            Churn.forceSwitches(request.getLong("seed"));
-        }
     }
 
     private void open(JSONObject request, String kind, int port) {

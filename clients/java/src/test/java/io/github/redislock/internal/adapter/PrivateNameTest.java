@@ -11,10 +11,8 @@ import org.junit.jupiter.api.Test;
 class PrivateNameTest {
     @Test
     void theLibrariesHaveEveryNameThatIsRequired() throws Exception {
-        String clients = System.getenv().getOrDefault("SPRING_CLIENTS", "lettuce jedis");
         for (PrivateName name : PrivateName.values()) {
-            if (name.need == PrivateName.Need.REQUIRED
-                    && (clients.contains("jedis") || !name.name().contains("JEDIS"))) {
+            if (name.need == PrivateName.Need.REQUIRED) {
                 assertTrue(name.existsIn(Class.forName(name.owner)), name::toString);
             }
         }

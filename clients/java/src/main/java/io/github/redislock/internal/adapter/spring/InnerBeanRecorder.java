@@ -130,7 +130,7 @@ final class InnerBeanRecorder
         return judge(bean, name);
     }
 
-    /** From Spring 6.2 on, only this callback is passed a synthetic bean that is a record. */
+    /** Only this callback is passed a synthetic bean that is a record. */
     @Override
     public boolean requiresDestruction(Object bean) {
         if (bean instanceof Record) {
