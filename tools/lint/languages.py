@@ -180,7 +180,7 @@ CHECKS = {
     "python": Check("python", python, (EXEMPT,)),
     "node": Check("node", node, (EXEMPT,)),
     "go": Check("go", go, (EXEMPT,)),
-    "java": Check("java", java, (EXEMPT,)),
+    "java": Check("java", java, (EXEMPT, EXEMPT_FROM_LATER_CHECKS)),
     "pmd": Check("java", pmd, (EXEMPT_FROM_LATER_CHECKS,)),
     "rust": Check("rust", rust, (EXEMPT, EXEMPT_FROM_LATER_CHECKS)),
     "shell": Check("shell", shell, (EXEMPT_FROM_LATER_CHECKS,)),

@@ -177,13 +177,11 @@ class OpenInViewTest {
     @Test
     void jobsAndListenersStartUnderBootsDefault() {
         jpa.withUserConfiguration(Jobs.class, Mailer.class)
-                .run(
-                        context -> {
-                            assertThat(context)
-                                    .hasSingleBean(OpenEntityManagerInViewInterceptor.class);
-                            assertThat(context.getBean(Jobs.class).firstRun().get())
-                                    .containsExactly("report");
-                        });
+                .run(context -> {
+                    assertThat(context).hasSingleBean(OpenEntityManagerInViewInterceptor.class);
+                    assertThat(context.getBean(Jobs.class).firstRun().get())
+                            .containsExactly("report");
+                });
     }
 
     @Test
@@ -216,11 +214,10 @@ class OpenInViewTest {
     @Test
     void springDataRestLosesASaleDespiteTheSettingButAPlainControllerDoesNot() {
         shop.withPropertyValues(SETTING, "spring.data.rest.detection-strategy=all")
-                .run(
-                        context -> {
-                            assertThat(storedOfThreeSales(context, "/items/orders")).isEqualTo(2);
-                            assertThat(storedOfThreeSales(context)).isEqualTo(3);
-                        });
+                .run(context -> {
+                    assertThat(storedOfThreeSales(context, "/items/orders")).isEqualTo(2);
+                    assertThat(storedOfThreeSales(context)).isEqualTo(3);
+                });
         assertThat(warnings).isEmpty();
     }
 

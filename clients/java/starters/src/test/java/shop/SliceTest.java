@@ -112,10 +112,9 @@ class SliceTest {
     void aBeanKeepsTheKindOfProxyThatItAsksFor() {
         new ApplicationContextRunner()
                 .withUserConfiguration(MemoryServerConfiguration.class, AsksForInterfaces.class)
-                .run(
-                        context ->
-                                assertThat(context.getBean(Supplier.class))
-                                        .matches(AopUtils::isJdkDynamicProxy));
+                .run(context ->
+                        assertThat(context.getBean(Supplier.class))
+                                .matches(AopUtils::isJdkDynamicProxy));
     }
 
     static class Migrates {
@@ -152,23 +151,20 @@ class SliceTest {
         new ApplicationContextRunner()
                 .withUserConfiguration(MemoryServerConfiguration.class)
                 .withBean(type)
-                .run(
-                        context ->
-                                assertThat(context)
-                                        .getFailure()
-                                        .rootCause()
-                                        .hasMessageContainingAll(
-                                                type.getName() + ".migrate: ", "another bean"));
+                .run(context ->
+                        assertThat(context)
+                                .getFailure()
+                                .rootCause()
+                                .hasMessageContainingAll(
+                                        type.getName() + ".migrate: ", "another bean"));
     }
 
     @Test
     void aMockMayBeRegisteredAsASingleton() {
         new ApplicationContextRunner()
                 .withUserConfiguration(MemoryServerConfiguration.class)
-                .withInitializer(
-                        context ->
-                                context.getBeanFactory()
-                                        .registerSingleton("mock", mock(Service.class)))
+                .withInitializer(context ->
+                        context.getBeanFactory().registerSingleton("mock", mock(Service.class)))
                 .run(context -> assertThat(context.getBean(Service.class).work()).isNull());
     }
 }

@@ -47,11 +47,10 @@ final class RedissonRollback {
     public static void main(String[] arguments) throws Exception {
         // The threads of the Redis clients would keep the process alive after a failure.
         Thread.currentThread()
-                .setUncaughtExceptionHandler(
-                        (thread, failure) -> {
-                            failure.printStackTrace(System.err);
-                            Runtime.getRuntime().halt(1);
-                        });
+                .setUncaughtExceptionHandler((thread, failure) -> {
+                    failure.printStackTrace(System.err);
+                    Runtime.getRuntime().halt(1);
+                });
         RedissonRollback test =
                 new RedissonRollback("redis://127.0.0.1:" + System.getenv("REDIS_PORT"));
         for (String name : List.of("rollback", "{shop}:rollback")) {
@@ -141,13 +140,12 @@ final class RedissonRollback {
             throws Exception {
         List<Callable<Void>> instances = new ArrayList<>();
         for (Program program : List.of(first, second, first, second)) {
-            instances.add(
-                    () -> {
-                        for (int order = 0; order < ORDERS; order++) {
-                            program.run(name, token -> write(fence, token));
-                        }
-                        return null;
-                    });
+            instances.add(() -> {
+                for (int order = 0; order < ORDERS; order++) {
+                    program.run(name, token -> write(fence, token));
+                }
+                return null;
+            });
         }
         for (Future<Void> instance : threads.invokeAll(instances, 2, TimeUnit.MINUTES)) {
             instance.get();

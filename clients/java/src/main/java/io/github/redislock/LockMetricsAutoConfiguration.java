@@ -18,7 +18,7 @@ import org.springframework.context.annotation.Role;
         name = "redis-lock.metrics.enabled",
         havingValue = "true",
         matchIfMissing = true)
-@SuppressWarnings("PMD.UseUtilityClass") // Spring instantiates it.
+@SuppressWarnings("PMD.InstantiableUtilityClass") // Spring instantiates it.
 public class LockMetricsAutoConfiguration {
     @Bean(name = "io.github.redislock.lockMetrics", autowireCandidate = false)
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)

@@ -133,19 +133,16 @@ public final class ReactorLocks {
 
         Flux<T> run() {
             return resultOf(grant)
-                    .flatMapMany(
-                            found ->
-                                    runAndRelease(
-                                            found.orElseThrow(() -> new LockException.Busy(key))))
+                    .flatMapMany(found ->
+                            runAndRelease(found.orElseThrow(() -> new LockException.Busy(key))))
                     // Unlike doOnCancel, this runs after the work has been cancelled.
-                    .doFinally(
-                            signal -> {
-                                // Give up also if the work never started: a full scheduler signals
-                                // an error after the lock was granted.
-                                if (signal == SignalType.CANCEL || !isDecided.get()) {
-                                    giveUp(isDecided.getAndSet(true));
-                                }
-                            });
+                    .doFinally(signal -> {
+                        // Give up also if the work never started: a full scheduler signals
+                        // an error after the lock was granted.
+                        if (signal == SignalType.CANCEL || !isDecided.get()) {
+                            giveUp(isDecided.getAndSet(true));
+                        }
+                    });
         }
 
         /**
@@ -153,25 +150,23 @@ public final class ReactorLocks {
          * reach once the work has started.
          */
         Mono<T> runToEnd(ContextView context) {
-            return Mono.create(
-                    sink -> {
-                        CompletableFuture<T> result =
-                                run().singleOrEmpty()
-                                        .doOnSuccess(sink::success)
-                                        .doOnError(sink::error)
-                                        .contextWrite(context)
-                                        .toFuture();
-                        sink.onCancel(() -> cancelUnlessStarted(result));
-                    });
+            return Mono.create(sink -> {
+                CompletableFuture<T> result =
+                        run().singleOrEmpty()
+                                .doOnSuccess(sink::success)
+                                .doOnError(sink::error)
+                                .contextWrite(context)
+                                .toFuture();
+                sink.onCancel(() -> cancelUnlessStarted(result));
+            });
         }
 
         private void cancelUnlessStarted(CompletableFuture<T> result) {
             if (isDecided.getAndSet(true)) {
-                result.exceptionally(
-                        failure -> {
-                            Log.cancelledWorkFailed(key, failure);
-                            return null;
-                        });
+                result.exceptionally(failure -> {
+                    Log.cancelledWorkFailed(key, failure);
+                    return null;
+                });
             } else {
                 result.cancel(false);
                 giveUp(false);
@@ -201,9 +196,8 @@ public final class ReactorLocks {
             held.onLost(() -> loss.complete(true));
             Mono<T> release =
                     Mono.defer(() -> resultOf(held.releaseAsync()))
-                            .flatMap(
-                                    wasHeld ->
-                                            wasHeld ? Mono.empty() : Mono.error(held.lease.lost()))
+                            .flatMap(wasHeld ->
+                                    wasHeld ? Mono.empty() : Mono.error(held.lease.lost()))
                             // then() subscribes with unbounded demand, so the release's result
                             // arrives even if the subscriber has requested nothing.
                             .then(Mono.empty());
@@ -220,25 +214,23 @@ public final class ReactorLocks {
                                             .onErrorResume(second -> Mono.empty())
                                             .then(Mono.error(failure)))
                     .concatWith(release)
-                    .doFinally(
-                            signal -> {
-                                if (signal == SignalType.CANCEL) {
-                                    elastic.interrupt();
-                                }
-                            });
+                    .doFinally(signal -> {
+                        if (signal == SignalType.CANCEL) {
+                            elastic.interrupt();
+                        }
+                    });
         }
 
         private Publisher<T> start(LockHandle held) {
             Flux<T> whileHeld =
-                    Flux.defer(
-                            () -> {
-                                held.lease.requireHeld();
-                                return work.apply(held);
-                            });
+                    Flux.defer(() -> {
+                        held.lease.requireHeld();
+                        return work.apply(held);
+                    });
             return subscriber -> {
                 try {
                     (isDecided.getAndSet(true) ? Flux.<T>never() : whileHeld).subscribe(subscriber);
-                } catch (RuntimeException | Error fatal) {
+                } catch (RuntimeException | Error fatal) { // NOPMD: it is thrown again
                     // Reactor throws fatal errors, such as a missing class, instead of signalling
                     // them, so no operator would release the lock.
                     held.releaseAsync();
@@ -255,17 +247,15 @@ public final class ReactorLocks {
          */
         private void giveUp(boolean hasStarted) {
             grant.cancel(false);
-            grant.thenAccept(
-                    found ->
-                            found.ifPresent(
-                                    held -> {
-                                        held.lease.warnIfReleaseFails();
-                                        if (hasStarted) {
-                                            subscribed.thenRun(held::releaseAsync);
-                                        } else {
-                                            HandleSource.discard(held.lease);
-                                        }
-                                    }));
+            grant.thenAccept(found ->
+                    found.ifPresent(held -> {
+                        held.lease.warnIfReleaseFails();
+                        if (hasStarted) {
+                            subscribed.thenRun(held::releaseAsync);
+                        } else {
+                            HandleSource.discard(held.lease);
+                        }
+                    }));
         }
     }
 }

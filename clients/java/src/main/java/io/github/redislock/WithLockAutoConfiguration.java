@@ -26,7 +26,7 @@ import org.springframework.core.Ordered;
  */
 @AutoConfiguration
 @AutoConfigureOrder(Ordered.LOWEST_PRECEDENCE)
-@SuppressWarnings("PMD.UseUtilityClass") // Spring instantiates it.
+@SuppressWarnings("PMD.InstantiableUtilityClass") // Spring instantiates it.
 public class WithLockAutoConfiguration {
     @Bean(name = WithLockAdvisor.NAME, autowireCandidate = false)
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)

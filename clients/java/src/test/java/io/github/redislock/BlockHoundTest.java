@@ -88,7 +88,7 @@ class BlockHoundTest {
                 FINDINGS.clear();
                 onEventLoop(Mono.fromRunnable(() -> LockSupport.parkNanos(1))).block();
                 status = isClean && !FINDINGS.isEmpty() ? 0 : 1;
-            } catch (RuntimeException | Error failure) {
+            } catch (RuntimeException | Error failure) { // NOPMD: halt() would hide it
                 failure.printStackTrace();
             } finally {
                 Runtime.getRuntime().halt(status);

@@ -43,11 +43,10 @@ final class ClosingApplication {
 
     /** Submits a job that does its work when the executor's destroy method waits for it. */
     <T> Future<T> submit(Thread closing, Callable<T> work) {
-        return executor.submit(
-                () -> {
-                    waitUntil("the executor waits", () -> isAwaitingTermination(closing));
-                    return work.call();
-                });
+        return executor.submit(() -> {
+            waitUntil("the executor waits", () -> isAwaitingTermination(closing));
+            return work.call();
+        });
     }
 
     /** Closes the context, and does the work while the shutdown waits for it. */

@@ -35,11 +35,10 @@ final class CommonPool {
         Semaphore started = new Semaphore(0);
         Semaphore ended = new Semaphore(0);
         ForkJoinPool.commonPool()
-                .execute(
-                        () -> {
-                            started.release();
-                            ended.acquireUninterruptibly();
-                        });
+                .execute(() -> {
+                    started.release();
+                    ended.acquireUninterruptibly();
+                });
         started.acquireUninterruptibly();
         return ended::release;
     }

@@ -126,15 +126,14 @@ class EventsTest {
             // runs on a safe thread. extend() would throw on an event loop, and would hang on the
             // thread that sends the renewals of Jedis. isBusy() would hang on the timer thread.
             LockHandle other = real.get("other").acquire();
-            real.addListener(
-                    event -> {
-                        if (!event.key().equals("other")) {
-                            other.extend(Duration.ofMinutes(1));
-                            if (isBusy(real.get("other"))) {
-                                recorder.accept(event);
-                            }
-                        }
-                    });
+            real.addListener(event -> {
+                if (!event.key().equals("other")) {
+                    other.extend(Duration.ofMinutes(1));
+                    if (isBusy(real.get("other"))) {
+                        recorder.accept(event);
+                    }
+                }
+            });
             RedisLock lock = real.get("k", LockOptions.DEFAULT.withTtl(Duration.ofSeconds(3)));
             LockHandle held = lock.acquireAsync().get();
             assertTrue(lock.tryAcquireAsync(Duration.ofMillis(20)).get().isEmpty());
@@ -227,10 +226,9 @@ class EventsTest {
 
     @Test
     void anErrorOfAListenerIsLoggedAndCostsNoLock() {
-        locks.addListener(
-                event -> {
-                    throw new NoClassDefFoundError("two\nlines");
-                });
+        locks.addListener(event -> {
+            throw new NoClassDefFoundError("two\nlines");
+        });
         locks.addListener(recorder);
         try (Warnings warnings = new Warnings()) {
             locks.get("k").run(() -> assertEquals(List.of("k"), memory.heldKeys()));
@@ -246,13 +244,12 @@ class EventsTest {
     @Test
     void aBlockedListenerKeepsTheFirstEventsAndDelaysNoOnLostTask() throws Exception {
         AtomicInteger told = new AtomicInteger();
-        locks.addListener(
-                event -> {
-                    if (event instanceof LockEvent.Hold) {
-                        recorder.accept(event);
-                        gate.join();
-                    }
-                });
+        locks.addListener(event -> {
+            if (event instanceof LockEvent.Hold) {
+                recorder.accept(event);
+                gate.join();
+            }
+        });
         try (Warnings warnings = new Warnings().only()) {
             locks.get("first").acquire();
             memory.revoke("first");
@@ -290,12 +287,11 @@ class EventsTest {
 
     @Test
     void closeWarnsOfEventsThatABlockedListenerHoldsUp() throws Exception {
-        locks.addListener(
-                event -> {
-                    if (event instanceof LockEvent.Hold) {
-                        gate.join();
-                    }
-                });
+        locks.addListener(event -> {
+            if (event instanceof LockEvent.Hold) {
+                gate.join();
+            }
+        });
         try (Warnings warnings = new Warnings().only()) {
             locks.get("k").acquire();
             memory.revoke("k");
@@ -305,17 +301,16 @@ class EventsTest {
     }
 
     private void trace(Tracer tracer) {
-        locks.addListener(
-                event -> {
-                    if (event instanceof LockEvent.Acquisition wait) {
-                        tracer.spanBuilder("lock wait")
-                                .setStartTimestamp(Instant.now().minus(wait.waited()))
-                                .setAttribute("lock.key", wait.key())
-                                .setAttribute("lock.outcome", wait.outcome().name())
-                                .startSpan()
-                                .end();
-                    }
-                });
+        locks.addListener(event -> {
+            if (event instanceof LockEvent.Acquisition wait) {
+                tracer.spanBuilder("lock wait")
+                        .setStartTimestamp(Instant.now().minus(wait.waited()))
+                        .setAttribute("lock.key", wait.key())
+                        .setAttribute("lock.outcome", wait.outcome().name())
+                        .startSpan()
+                        .end();
+            }
+        });
     }
 
     @Test

@@ -173,11 +173,10 @@ class ForkJoinBatchTest {
             CompletableFuture<Thread> started = new CompletableFuture<>();
             LockHandle held = lock.acquire();
             ForkJoinPool.commonPool()
-                    .execute(
-                            () -> {
-                                started.complete(Thread.currentThread());
-                                task.run();
-                            });
+                    .execute(() -> {
+                        started.complete(Thread.currentThread());
+                        task.run();
+                    });
             Thread worker = started.get();
             // `waitUntil` polls too slowly to see the pause.
             while (!isParkedOnLatch(worker)) {

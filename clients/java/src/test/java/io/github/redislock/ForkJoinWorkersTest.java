@@ -94,11 +94,10 @@ class ForkJoinWorkersTest {
     @ValueSource(booleans = {false, true})
     void anInterruptEndsLockInterruptibly(boolean stopsPool) throws Exception {
         Future<Boolean> waiter =
-                startWaiter(
-                        () -> {
-                            assertThrows(InterruptedException.class, lock::lockInterruptibly);
-                            return Thread.interrupted();
-                        });
+                startWaiter(() -> {
+                    assertThrows(InterruptedException.class, lock::lockInterruptibly);
+                    return Thread.interrupted();
+                });
         interrupt(stopsPool);
         assertFalse(waiter.get());
     }
@@ -107,11 +106,10 @@ class ForkJoinWorkersTest {
     @Test
     void lockWaitsOnAPoolThatHasAlreadyStopped() throws Exception {
         Future<String> waiter =
-                startWaiter(
-                        () -> {
-                            pool.shutdownNow();
-                            return lock.call(() -> "done");
-                        });
+                startWaiter(() -> {
+                    pool.shutdownNow();
+                    return lock.call(() -> "done");
+                });
         held.close();
         assertEquals("done", waiter.get());
     }

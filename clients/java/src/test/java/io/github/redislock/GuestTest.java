@@ -63,10 +63,8 @@ class GuestTest {
         private static void waitInVain(RedisLocks locks) {
             RedisLock lock = locks.get("k").withFailoverTimeout(Duration.ofMinutes(1));
             try {
-                lock.run(
-                        () ->
-                                assertEquals(
-                                        Optional.empty(), lock.tryAcquire(Duration.ofMillis(300))));
+                lock.run(() ->
+                        assertEquals(Optional.empty(), lock.tryAcquire(Duration.ofMillis(300))));
             } catch (InterruptedException interrupted) {
                 throw new AssertionError(interrupted);
             }

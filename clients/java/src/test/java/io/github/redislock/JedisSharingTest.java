@@ -70,20 +70,19 @@ class JedisSharingTest {
         List<Future<?>> threads = new ArrayList<>();
         for (boolean isCaller : List.of(true, true, false, false)) {
             threads.add(
-                    inThread(
-                            () -> {
-                                for (int round = 0; round < 30_000; round++) {
-                                    long token = tokens.incrementAndGet();
-                                    Attempt attempt = renewal(token);
-                                    if (isCaller) {
-                                        server.sendDirect(attempt).ifPresent(Runnable::run);
-                                    } else {
-                                        server.send(List.of(attempt));
-                                    }
-                                    assertEquals(token, attempt.outcome.getNow(null));
-                                }
-                                return null;
-                            }));
+                    inThread(() -> {
+                        for (int round = 0; round < 30_000; round++) {
+                            long token = tokens.incrementAndGet();
+                            Attempt attempt = renewal(token);
+                            if (isCaller) {
+                                server.sendDirect(attempt).ifPresent(Runnable::run);
+                            } else {
+                                server.send(List.of(attempt));
+                            }
+                            assertEquals(token, attempt.outcome.getNow(null));
+                        }
+                        return null;
+                    }));
         }
         for (Future<?> thread : threads) {
             thread.get();
@@ -96,12 +95,11 @@ class JedisSharingTest {
         List<Socket> opened = new ArrayList<>();
         AtomicReference<Adapter> adapter = new AtomicReference<>();
         adapter.set(
-                FakeSocket.adapterOver(
-                        () -> {
-                            opened.add(new Echo());
-                            adapter.get().findPrimary();
-                            return opened.get(0);
-                        }));
+                FakeSocket.adapterOver(() -> {
+                    opened.add(new Echo());
+                    adapter.get().findPrimary();
+                    return opened.get(0);
+                }));
 
         adapter.get().route(KEY).send(List.of(renewal(1)));
         assertTrue(opened.get(0).isClosed());

@@ -108,23 +108,21 @@ class NestedStageTest {
                 new AnnotationConfigApplicationContext(
                         MemoryServerConfiguration.class, Jobs.class)) {
             Jobs jobs = context.getBean(Jobs.class);
-            jobs.run(
-                    () -> {
-                        insideJoin(refused(() -> jobs.run(() -> fail("the stage entered"))));
-                        insideJoin(refused(jobs::runUnlessBusy));
-                        insideJoin(refused(jobs::runWithSeveralKeys));
-                    });
+            jobs.run(() -> {
+                insideJoin(refused(() -> jobs.run(() -> fail("the stage entered"))));
+                insideJoin(refused(jobs::runUnlessBusy));
+                insideJoin(refused(jobs::runWithSeveralKeys));
+            });
             assertEquals(List.of(), context.getBean(MemoryServer.class).heldKeys());
         }
     }
 
     @Test
     void aStageIsRefusedInsideGet() throws Exception {
-        lock.run(
-                () -> {
-                    inside(CompletableFuture::get, refused(lock::lock));
-                    inside(future -> future.get(1, TimeUnit.MINUTES), refused(lock::lock));
-                });
+        lock.run(() -> {
+            inside(CompletableFuture::get, refused(lock::lock));
+            inside(future -> future.get(1, TimeUnit.MINUTES), refused(lock::lock));
+        });
     }
 
     @Test
@@ -148,15 +146,14 @@ class NestedStageTest {
 
     @Test
     void aRefusedStageCannotUnlockOrUseTheHoldersLock() throws Exception {
-        several.run(
-                () -> {
-                    insideJoin(refused(lock::lock));
-                    insideJoin(refused(lock::token));
-                    insideJoin(refused(lock::unlock));
-                    insideJoin(refused(several::tokens));
-                    insideJoin(refused(several::unlock));
-                    assertEquals(KEYS, server.heldKeys());
-                });
+        several.run(() -> {
+            insideJoin(refused(lock::lock));
+            insideJoin(refused(lock::token));
+            insideJoin(refused(lock::unlock));
+            insideJoin(refused(several::tokens));
+            insideJoin(refused(several::unlock));
+            assertEquals(KEYS, server.heldKeys());
+        });
     }
 
     @Test
@@ -185,33 +182,29 @@ class NestedStageTest {
     @Test
     void eachHoldLogsItsFirstRefusal() throws Exception {
         for (int holds = 1; holds <= 2; holds++) {
-            lock.run(
-                    () -> {
-                        insideJoin(refused(lock::lock));
-                        insideJoin(refused(lock::lock));
-                    });
+            lock.run(() -> {
+                insideJoin(refused(lock::lock));
+                insideJoin(refused(lock::lock));
+            });
             assertEquals(holds, warnings.count("lock \"k\" " + WARNING));
         }
     }
 
     @Test
     void theHolderReentersAfterARefusal() throws Exception {
-        lock.run(
-                () -> {
-                    insideJoin(refused(lock::lock));
-                    assertEquals(2, lock.call(lock::getHoldCount));
-                });
+        lock.run(() -> {
+            insideJoin(refused(lock::lock));
+            assertEquals(2, lock.call(lock::getHoldCount));
+        });
     }
 
     @Test
     void aStageReentersItsOwnLockAndKeepsOtherStagesOut() throws Exception {
-        insideJoin(
-                () ->
-                        lock.run(
-                                () -> {
-                                    assertEquals(2, lock.call(lock::getHoldCount));
-                                    insideJoin(refused(lock::lock));
-                                }));
+        insideJoin(() ->
+                lock.run(() -> {
+                    assertEquals(2, lock.call(lock::getHoldCount));
+                    insideJoin(refused(lock::lock));
+                }));
     }
 
     @Test
@@ -233,13 +226,12 @@ class NestedStageTest {
     @MethodSource("waysToComplete")
     void aStageThatTheHolderStartsReenters(FutureCall completion) throws Exception {
         CompletableFuture<Void> future = new CompletableFuture<>();
-        lock.run(
-                () -> {
-                    CompletableFuture<Integer> earlier = addStageThatReenters(future);
-                    completion.on(future);
-                    assertEquals(2, earlier.join());
-                    assertEquals(2, addStageThatReenters(future).join());
-                });
+        lock.run(() -> {
+            CompletableFuture<Integer> earlier = addStageThatReenters(future);
+            completion.on(future);
+            assertEquals(2, earlier.join());
+            assertEquals(2, addStageThatReenters(future).join());
+        });
     }
 
     @Test
@@ -255,12 +247,11 @@ class NestedStageTest {
                             lock.acquireAsync()
                                     .thenAccept(LockHandle::close)
                                     .thenAccept(withHandle::complete);
-            lock.run(
-                    () -> {
-                        insideJoin(() -> future.complete(null));
-                        insideJoin(acquire::run);
-                        waitUntil("both wait", () -> locks.inspect("k").waiters() == 2);
-                    });
+            lock.run(() -> {
+                insideJoin(() -> future.complete(null));
+                insideJoin(acquire::run);
+                waitUntil("both wait", () -> locks.inspect("k").waiters() == 2);
+            });
             CompletableFuture.allOf(onPool, withHandle).get();
             assertEquals(0, warnings.count(WARNING));
         } finally {
@@ -311,11 +302,10 @@ class NestedStageTest {
         CompletableFuture<Void> future = new CompletableFuture<>();
         future.thenRun(onWaiterOnly);
         future.thenRun(onWaiterOnly);
-        inThread(
-                () -> {
-                    waitUntil("the wait has begun", () -> future.getNumberOfDependents() == 3);
-                    return future.complete(null);
-                });
+        inThread(() -> {
+            waitUntil("the wait has begun", () -> future.getNumberOfDependents() == 3);
+            return future.complete(null);
+        });
         wait.on(future);
         assertTrue(once.isDone(), "the wait ran no stage");
         once.get();

@@ -62,9 +62,8 @@ class ReactorLocksTest {
                 reactor.flux(
                                 "k",
                                 held ->
-                                        Flux.deferContextual(
-                                                context ->
-                                                        Flux.<Object>just(context.get("user"), 2)))
+                                        Flux.deferContextual(context ->
+                                                Flux.<Object>just(context.get("user"), 2)))
                         .doOnNext(value -> assertEquals(List.of("k"), memory.heldKeys()))
                         .contextWrite(context -> context.put("user", "ann"));
         assertEquals(List.of("ann", 2), values.collectList().block());
@@ -143,15 +142,14 @@ class ReactorLocksTest {
         CompletableFuture<Void> started = new CompletableFuture<>();
         CountDownLatch ended = new CountDownLatch(1);
         Mono<Object> work =
-                Mono.fromCallable(
-                        () -> {
-                            started.complete(null);
-                            try {
-                                return new CompletableFuture<>().get();
-                            } finally {
-                                ended.countDown();
-                            }
-                        });
+                Mono.fromCallable(() -> {
+                    started.complete(null);
+                    try {
+                        return new CompletableFuture<>().get();
+                    } finally {
+                        ended.countDown();
+                    }
+                });
         CompletableFuture<Object> result =
                 (finishesOnCancel ? reactor.withFinishOnCancel() : reactor)
                         .mono("k", held -> work)
@@ -232,10 +230,9 @@ class ReactorLocksTest {
                                 held ->
                                         Mono.never()
                                                 .doOnRequest(count -> started.complete(null))
-                                                .doOnCancel(
-                                                        () ->
-                                                                heldAtTheCancellation.complete(
-                                                                        memory.heldKeys())))
+                                                .doOnCancel(() ->
+                                                        heldAtTheCancellation.complete(
+                                                                memory.heldKeys())))
                         .subscribe();
         started.join();
         request.dispose();
@@ -330,11 +327,8 @@ class ReactorLocksTest {
                                         "k",
                                         held ->
                                                 Mono.fromCallable(() -> server.call("EXISTS k"))
-                                                        .delayUntil(
-                                                                reply ->
-                                                                        connection
-                                                                                .reactive()
-                                                                                .ping()));
+                                                        .delayUntil(reply ->
+                                                                connection.reactive().ping()));
                 assertEquals(":1", connection.reactive().ping().then(locked).block());
                 assertEquals(":0", server.call("EXISTS k"));
             } finally {

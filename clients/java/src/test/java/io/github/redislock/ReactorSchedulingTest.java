@@ -97,10 +97,9 @@ class ReactorSchedulingTest {
     @ParameterizedTest
     @ValueSource(booleans = {false, true})
     void aGrantThatAFullSchedulerRefusesIsFreeAtOnce(boolean finishesOnCancel) throws Exception {
-        replaceBoundedElastic(
-                task -> {
-                    throw new RejectedExecutionException();
-                });
+        replaceBoundedElastic(task -> {
+            throw new RejectedExecutionException();
+        });
         ReactorLocks chosen = finishesOnCancel ? reactor.withFinishOnCancel() : reactor;
         assertThrows(RejectedExecutionException.class, chosen.mono(job, held -> start())::block);
         assertFreeBeforeTheMinimumHold();
@@ -176,11 +175,10 @@ class ReactorSchedulingTest {
             memory.occupy(key);
             locks.get(key)
                     .acquireAsync()
-                    .thenRun(
-                            () -> {
-                                blocked.countDown();
-                                end.join();
-                            });
+                    .thenRun(() -> {
+                        blocked.countDown();
+                        end.join();
+                    });
             memory.revoke(key);
         }
         blocked.await();
@@ -216,18 +214,15 @@ class ReactorSchedulingTest {
         CompletableFuture<Boolean> workInterrupted = new CompletableFuture<>();
         CompletableFuture<Boolean> subscriberInterrupted = new CompletableFuture<>();
         Flux<Integer> work =
-                Flux.create(
-                        sink -> {
-                            sink.onCancel(() -> cancelled.complete(null)).next(1);
-                            workInterrupted.complete(isInterruptedAwaiting(end));
-                        });
+                Flux.create(sink -> {
+                    sink.onCancel(() -> cancelled.complete(null)).next(1);
+                    workInterrupted.complete(isInterruptedAwaiting(end));
+                });
         CompletableFuture<Void> stored = new CompletableFuture<>();
         CompletableFuture<Void> result =
                 reactor.flux("k", held -> work)
-                        .doOnNext(
-                                row ->
-                                        subscriberInterrupted.complete(
-                                                isInterruptedAwaiting(stored)))
+                        .doOnNext(row ->
+                                subscriberInterrupted.complete(isInterruptedAwaiting(stored)))
                         .then()
                         .toFuture();
         waitUntil("the subscriber blocks", hasStarted::get);

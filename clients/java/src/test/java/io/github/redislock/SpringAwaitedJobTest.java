@@ -149,15 +149,14 @@ class SpringAwaitedJobTest {
         LockHandle held = locks.get("first").acquire();
         assertEquals(
                 ":1",
-                application.duringShutdown(
-                        () -> {
-                            assertNotEquals(":0", server.call("CLIENT KILL TYPE normal"));
-                            held.extend(Duration.ofHours(1));
-                            assertTrue(areLocksConnected());
-                            assertTrue(held.release());
-                            waitUntil("the locks disconnect", () -> !areLocksConnected());
-                            return locks.get("second").call(() -> server.call("EXISTS second"));
-                        }));
+                application.duringShutdown(() -> {
+                    assertNotEquals(":0", server.call("CLIENT KILL TYPE normal"));
+                    held.extend(Duration.ofHours(1));
+                    assertTrue(areLocksConnected());
+                    assertTrue(held.release());
+                    waitUntil("the locks disconnect", () -> !areLocksConnected());
+                    return locks.get("second").call(() -> server.call("EXISTS second"));
+                }));
         assertEquals(":0", server.call("EXISTS first second"));
     }
 
@@ -254,12 +253,11 @@ class SpringAwaitedJobTest {
         StringRedisTemplate redis = context.getBean(StringRedisTemplate.class);
         LockHandle held = application.locks().get("job").acquire();
         assertTrue(
-                application.duringShutdown(
-                        () -> {
-                            assertThrows(IllegalStateException.class, () -> redis.hasKey("job"));
+                application.duringShutdown(() -> {
+                    assertThrows(IllegalStateException.class, () -> redis.hasKey("job"));
 
-                            return held.release();
-                        }));
+                    return held.release();
+                }));
     }
 
     @Test
@@ -270,11 +268,10 @@ class SpringAwaitedJobTest {
         Future<?> read =
                 ServerProcess.inThread(() -> redis.opsForList().leftPop("queue", Duration.ZERO));
         waitUntil("it blocks", () -> server.info("blocked_clients") == 1);
-        application.duringShutdown(
-                () -> {
-                    waitUntil("the factory's stop ends it", read::isDone);
-                    return null;
-                });
+        application.duringShutdown(() -> {
+            waitUntil("the factory's stop ends it", read::isDone);
+            return null;
+        });
         assertThrows(ExecutionException.class, read::get);
     }
 
@@ -307,16 +304,15 @@ class SpringAwaitedJobTest {
         Duration ttl = Duration.ofSeconds(hasDependsOn ? 600 : 2);
         LockHandle held =
                 application.locks().get("job", LockOptions.DEFAULT.withTtl(ttl)).acquire();
-        application.duringShutdown(
-                () -> {
-                    server.call("CLIENT KILL TYPE normal");
-                    if (hasDependsOn) {
-                        held.extend(Duration.ofHours(1));
-                        assertTrue(held.release());
-                    }
-                    waitUntil("the lock is gone", () -> server.call("EXISTS job").equals(":0"));
-                    return null;
-                });
+        application.duringShutdown(() -> {
+            server.call("CLIENT KILL TYPE normal");
+            if (hasDependsOn) {
+                held.extend(Duration.ofHours(1));
+                assertTrue(held.release());
+            }
+            waitUntil("the lock is gone", () -> server.call("EXISTS job").equals(":0"));
+            return null;
+        });
     }
 
     private boolean areLocksConnected() throws IOException {

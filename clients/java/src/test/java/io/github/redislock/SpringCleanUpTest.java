@@ -154,11 +154,10 @@ class SpringCleanUpTest {
         RedisConnectionFactory factory = context.getBean(RedisConnectionFactory.class);
         assertFalse(context.getBeanFactory().containsSingleton("io.github.redislock.redisLocks"));
         assertFalse(context.getBean(ContextEnd.class).isRunning());
-        application.duringShutdown(
-                () -> {
-                    assertEquals(1, resources.shutdowns.get());
-                    return assertThrows(IllegalStateException.class, factory::getConnection);
-                });
+        application.duringShutdown(() -> {
+            assertEquals(1, resources.shutdowns.get());
+            return assertThrows(IllegalStateException.class, factory::getConnection);
+        });
     }
 
     /** The subclass has no shared resources, so the locks' client has threads of its own. */

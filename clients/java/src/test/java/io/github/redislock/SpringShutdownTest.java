@@ -106,7 +106,7 @@ class SpringShutdownTest {
 
     /** Is created before the other beans of a test, so Spring destroys the executor after them. */
     @DependsOn("taskExecutor")
-    @SuppressWarnings("PMD.UseUtilityClass") // Spring instantiates it.
+    @SuppressWarnings("PMD.InstantiableUtilityClass") // Spring instantiates it.
     static class OwnExecutor {
         @Bean
         static ThreadPoolTaskExecutor taskExecutor() {
@@ -156,11 +156,10 @@ class SpringShutdownTest {
         Executor executor = context.getBean("taskExecutor", Executor.class);
         RedisLock lock = context.getBean(RedisLocks.class).get("export");
         executor.execute(
-                new FutureTask<>(
-                        () -> {
-                            lock.run(work::run);
-                            return null;
-                        }));
+                new FutureTask<>(() -> {
+                    lock.run(work::run);
+                    return null;
+                }));
         beginShutdown();
         assertReleases("export");
     }

@@ -64,14 +64,13 @@ class ThreadLimitTest {
             orders.add(
                     locks.get("k" + number, options)
                             .acquireAsync()
-                            .thenApply(
-                                    held -> {
-                                        if (!test.equals(Thread.currentThread())) {
-                                            threads.add(Thread.currentThread().getName());
-                                            database.join();
-                                        }
-                                        return held.releaseAsync().join();
-                                    }));
+                            .thenApply(held -> {
+                                if (!test.equals(Thread.currentThread())) {
+                                    threads.add(Thread.currentThread().getName());
+                                    database.join();
+                                }
+                                return held.releaseAsync().join();
+                            }));
             // A round trip keeps this loop from running far ahead of the grants.
             server.control.ping();
         }

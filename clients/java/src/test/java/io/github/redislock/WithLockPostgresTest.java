@@ -111,18 +111,16 @@ class WithLockPostgresTest {
         while (applications.size() < 2) {
             applications.add(new AnnotationConfigApplicationContext());
         }
-        applications.forEach(
-                context -> {
-                    context.registerBean(JdbcTemplate.class, () -> database);
-                    context.registerBean(
-                            DataSourceTransactionManager.class,
-                            () -> new DataSourceTransactionManager(pool));
-                    context.registerBean(
-                            RedisLocks.class,
-                            () -> new RedisLocks(new JedisConnector(server.control)));
-                    context.register(Application.class);
-                    context.refresh();
-                });
+        applications.forEach(context -> {
+            context.registerBean(JdbcTemplate.class, () -> database);
+            context.registerBean(
+                    DataSourceTransactionManager.class,
+                    () -> new DataSourceTransactionManager(pool));
+            context.registerBean(
+                    RedisLocks.class, () -> new RedisLocks(new JedisConnector(server.control)));
+            context.register(Application.class);
+            context.refresh();
+        });
     }
 
     @AfterAll

@@ -75,10 +75,9 @@ final class HandleSubject extends BlockingSubject {
     private String hold(LockHandle acquired) {
         handle = acquired;
         isTold = false;
-        handle.onLost(
-                () -> {
-                    isTold = true;
-                });
+        handle.onLost(() -> {
+            isTold = true;
+        });
         return Long.toString(handle.token());
     }
 }

@@ -34,31 +34,27 @@ final class SeveralSubject extends BlockingSubject {
         lock = failoverTimeout.map(plain::withFailoverTimeout).orElse(plain);
         CompletableFuture<Task> first = last;
         holder =
-                threads.start(
-                        () -> {
-                            for (Task task = first.join(); task != null; task = task.next.join()) {
-                                task.work.run();
-                            }
-                        });
+                threads.start(() -> {
+                    for (Task task = first.join(); task != null; task = task.next.join()) {
+                        task.work.run();
+                    }
+                });
     }
 
     @Override
     public CompletableFuture<String> acquire(long wait) {
-        return onHolder(
-                () -> {
-                    if (!lock.tryLock(
-                            wait == Protocol.FOREVER ? Long.MAX_VALUE : wait,
-                            TimeUnit.NANOSECONDS)) {
-                        return "busy";
-                    }
-                    lock.onLost(
-                            () -> {
-                                isTold = true;
-                            });
-                    return lock.tokens().values().stream()
-                            .map(String::valueOf)
-                            .collect(Collectors.joining(" "));
-                });
+        return onHolder(() -> {
+            if (!lock.tryLock(
+                    wait == Protocol.FOREVER ? Long.MAX_VALUE : wait, TimeUnit.NANOSECONDS)) {
+                return "busy";
+            }
+            lock.onLost(() -> {
+                isTold = true;
+            });
+            return lock.tokens().values().stream()
+                    .map(String::valueOf)
+                    .collect(Collectors.joining(" "));
+        });
     }
 
     @Override

@@ -24,10 +24,9 @@ final class Threads {
     Thread start(Runnable task) {
         Thread thread = new Thread(task);
         thread.setDaemon(true);
-        thread.setUncaughtExceptionHandler(
-                (failed, cause) -> {
-                    failure = cause;
-                });
+        thread.setUncaughtExceptionHandler((failed, cause) -> {
+            failure = cause;
+        });
         thread.start();
         threads.add(thread);
         return thread;

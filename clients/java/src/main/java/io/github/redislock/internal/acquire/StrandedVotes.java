@@ -48,9 +48,8 @@ final class StrandedVotes {
         if (entry != null) {
             Attempt attempt = quorum.send(entry.release(), Protocol.ATTEMPT_TIMEOUT);
             quorum.keepConnectedUntil(attempt.reply);
-            attempt.reply.whenComplete(
-                    (reply, failure) ->
-                            advance(failure != null && quorum.isTransient(Errors.unwrap(failure))));
+            attempt.reply.whenComplete((reply, failure) ->
+                    advance(failure != null && quorum.isTransient(Errors.unwrap(failure))));
         }
     }
 

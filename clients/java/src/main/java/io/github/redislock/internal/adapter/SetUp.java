@@ -12,7 +12,7 @@ public final class SetUp {
     public static <T> T orClose(Runnable close, Supplier<T> steps) {
         try {
             return steps.get();
-        } catch (RuntimeException | Error failure) {
+        } catch (RuntimeException | Error failure) { // NOPMD: it is thrown again
             // Catch Error as well: an unsupported version of a Redis client causes a LinkageError.
             try {
                 close.run();

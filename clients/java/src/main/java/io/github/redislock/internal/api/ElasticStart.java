@@ -66,12 +66,11 @@ public final class ElasticStart {
                             repeatIfLate(ready, FIRST_PATIENCE);
                         })
                 .flatMapMany(ready -> work)
-                .doFinally(
-                        signal -> {
-                            if (signal == SignalType.CANCEL) {
-                                stop();
-                            }
-                        })
+                .doFinally(signal -> {
+                    if (signal == SignalType.CANCEL) {
+                        stop();
+                    }
+                })
                 .transform(Operators.<T, T>lift((source, subscriber) -> new Emitter<>(subscriber)));
     }
 

@@ -70,11 +70,10 @@ final class Workers {
 
     private boolean start(Runnable first) {
         try {
-            pool.execute(
-                    () -> {
-                        first.run();
-                        drain();
-                    });
+            pool.execute(() -> {
+                first.run();
+                drain();
+            });
             return true;
         } catch (OutOfMemoryError noThread) {
             startFailure = noThread;

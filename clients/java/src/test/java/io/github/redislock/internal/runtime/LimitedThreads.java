@@ -11,20 +11,19 @@ public final class LimitedThreads {
      * starting a thread fails.
      */
     public static Scheduler scheduler(Semaphore permits) {
-        return new SystemScheduler(
-                task -> {
-                    if (!permits.tryAcquire()) {
-                        throw new OutOfMemoryError("unable to create native thread");
-                    }
-                    return SystemScheduler.daemon(
-                            "io",
-                            () -> {
-                                try {
-                                    task.run();
-                                } finally {
-                                    permits.release();
-                                }
-                            });
-                });
+        return new SystemScheduler(task -> {
+            if (!permits.tryAcquire()) {
+                throw new OutOfMemoryError("unable to create native thread");
+            }
+            return SystemScheduler.daemon(
+                    "io",
+                    () -> {
+                        try {
+                            task.run();
+                        } finally {
+                            permits.release();
+                        }
+                    });
+        });
     }
 }

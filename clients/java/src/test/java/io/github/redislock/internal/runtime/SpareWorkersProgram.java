@@ -24,11 +24,10 @@ public final class SpareWorkersProgram {
         CountDownLatch started = new CountDownLatch(BURST);
         for (int task = 0; task < BURST; task++) {
             ForkJoinPool.commonPool()
-                    .execute(
-                            () -> {
-                                started.countDown();
-                                Waits.join(end);
-                            });
+                    .execute(() -> {
+                        started.countDown();
+                        Waits.join(end);
+                    });
         }
         started.await();
         System.out.println(label + " in the burst: " + onWorker(probe));

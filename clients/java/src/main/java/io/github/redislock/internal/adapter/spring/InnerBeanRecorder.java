@@ -134,12 +134,11 @@ final class InnerBeanRecorder
     @Override
     public boolean requiresDestruction(Object bean) {
         if (bean instanceof Record) {
-            candidates.forEach(
-                    (name, definition) -> {
-                        if (bean.getClass().equals(definition.getTargetType())) {
-                            postProcessBeforeInitialization(bean, name);
-                        }
-                    });
+            candidates.forEach((name, definition) -> {
+                if (bean.getClass().equals(definition.getTargetType())) {
+                    postProcessBeforeInitialization(bean, name);
+                }
+            });
         }
         // A bean without a destroy method must not gain a turn, which would move its dependents.
         return bean instanceof DisposableBean && isRecorded(bean.getClass());
@@ -163,7 +162,7 @@ final class InnerBeanRecorder
         return bean;
     }
 
-    @SuppressWarnings("PMD.AvoidCatchingThrowable") // Another bean must not cost a job its lock.
+    @SuppressWarnings("PMD.AvoidCatchingGenericException") // No bean may cost a job its lock.
     private static Class<?> declaredType(FactoryBean<?> factory) {
         try {
             Class<?> type = factory.getObjectType();

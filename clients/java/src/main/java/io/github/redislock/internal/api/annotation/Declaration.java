@@ -68,10 +68,8 @@ record Declaration(Object source, boolean isNested, WithLock annotation, List<St
         Method annotated = (Method) source;
         List<String> normal =
                 keys.stream()
-                        .map(
-                                key ->
-                                        KeyTemplate.normalize(
-                                                key, annotated, implementation, properties))
+                        .map(key ->
+                                KeyTemplate.normalize(key, annotated, implementation, properties))
                         .toList();
         return new Declaration(source, isNested, annotation, normal);
     }

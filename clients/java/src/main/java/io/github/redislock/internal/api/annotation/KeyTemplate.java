@@ -98,11 +98,10 @@ final class KeyTemplate {
         Map<String, Integer> positions = variablesOf(annotated);
         positions.putAll(variablesOf(implementation));
         return VARIABLE.matcher(resolved)
-                .replaceAll(
-                        found ->
-                                positions.containsKey(found.group(1))
-                                        ? "#p" + positions.get(found.group(1))
-                                        : found.group());
+                .replaceAll(found ->
+                        positions.containsKey(found.group(1))
+                                ? "#p" + positions.get(found.group(1))
+                                : found.group());
     }
 
     private static Map<String, Integer> variablesOf(Method method) {
@@ -133,10 +132,7 @@ final class KeyTemplate {
         try {
             value = part.getValue(context);
         } catch (EvaluationException failure) {
-            boolean isNull =
-                    failure instanceof SpelEvaluationException spel
-                            && spel.getMessageCode().name().contains("NULL");
-            String remedy = isNull ? ": pass a value that is not null" : "";
+            String remedy = isAboutNull(failure) ? ": pass a value that is not null" : "";
             throw new IllegalArgumentException(
                     describe("fails: " + failure.getMessage() + remedy), failure);
         }
@@ -149,6 +145,11 @@ final class KeyTemplate {
             throw wrongType(part.getExpressionString(), value.getClass());
         }
         return value;
+    }
+
+    private static boolean isAboutNull(EvaluationException failure) {
+        return failure instanceof SpelEvaluationException spel
+                && spel.getMessageCode().name().contains("NULL");
     }
 
     private String resolve(String written, UnaryOperator<String> properties) {

@@ -54,10 +54,8 @@ final class KeyValues {
         return declared.isPrimitive()
                 || declared.isInterface()
                 || TYPES.stream()
-                        .anyMatch(
-                                type ->
-                                        type.isAssignableFrom(declared)
-                                                || declared.isAssignableFrom(type));
+                        .anyMatch(type ->
+                                type.isAssignableFrom(declared) || declared.isAssignableFrom(type));
     }
 
     static boolean accepts(Object value) {

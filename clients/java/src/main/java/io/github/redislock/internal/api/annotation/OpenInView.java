@@ -82,11 +82,8 @@ public final class OpenInView {
         }
         try {
             return MergedAnnotations.from(method, SearchStrategy.TYPE_HIERARCHY).stream()
-                    .anyMatch(
-                            each ->
-                                    JOB_ANNOTATIONS
-                                            .matcher(each.getType().getSimpleName())
-                                            .matches());
+                    .anyMatch(each ->
+                            JOB_ANNOTATIONS.matcher(each.getType().getSimpleName()).matches());
         } catch (AnnotationConfigurationException malformed) {
             // Another annotation has conflicting aliases, which is harmless while nothing reads it.
             return false;
