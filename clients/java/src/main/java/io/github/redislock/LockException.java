@@ -10,7 +10,18 @@ public class LockException extends RuntimeException {
     /** The wait ended before the lock was granted, so the work did not run. */
     public static final class Busy extends LockException {
         public Busy(String key) {
-            super("the lock " + key + " was not granted in time", null);
+            this(key, null);
+        }
+
+        /** The cause is the refusal of a server in its quiet time, or null. */
+        Busy(String key, Throwable cause) {
+            super("the lock " + key + " was not granted in time" + describePause(cause), cause);
+        }
+
+        private static String describePause(Throwable refusal) {
+            return refusal == null
+                    ? ""
+                    : ": the server has paused new locks (" + refusal.getMessage() + ")";
         }
     }
 

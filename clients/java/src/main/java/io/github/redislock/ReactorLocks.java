@@ -20,6 +20,7 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Function;
 
 /**
@@ -119,6 +120,7 @@ public final class ReactorLocks {
         private final String key;
         private final Function<LockHandle, ? extends Publisher<T>> work;
         private final CompletableFuture<Optional<LockHandle>> grant;
+        private final AtomicReference<Throwable> quietRefusal = new AtomicReference<>();
 
         /** Set by whichever comes first: the start of the work, or the cancellation. */
         private final AtomicBoolean isDecided = new AtomicBoolean();
@@ -128,13 +130,15 @@ public final class ReactorLocks {
         Turn(RedisLock lock, Duration wait, Function<LockHandle, ? extends Publisher<T>> work) {
             key = lock.key;
             this.work = work;
-            grant = lock.tryAcquireAsync(wait);
+            grant = lock.tryAcquireAsync(wait, quietRefusal::set);
         }
 
         Flux<T> run() {
             return resultOf(grant)
                     .flatMapMany(found ->
-                            runAndRelease(found.orElseThrow(() -> new LockException.Busy(key))))
+                            runAndRelease(
+                                    found.orElseThrow(
+                                            () -> new LockException.Busy(key, quietRefusal.get()))))
                     // Unlike doOnCancel, this runs after the work has been cancelled.
                     .doFinally(signal -> {
                         // Give up also if the work never started: a full scheduler signals

@@ -101,7 +101,8 @@ final class Replay {
         String result = resultOf(call);
         String causes = call.handle((value, failure) -> Errors.describe(failure)).getNow("");
         assertTrue(result.matches(step.getString("result")), result + " " + causes);
-        assertTrue(causes.contains(step.optString("cause")), causes);
+        // These subjects learn "busy" from a result without a text. WithLockServerTest has Busy's.
+        assertTrue("busy".equals(result) || causes.contains(step.optString("cause")), causes);
     }
 
     private void takeRequest(JSONObject step, long from) throws Exception {
