@@ -75,7 +75,8 @@ public final class LockHandle implements AutoCloseable {
      * @param arguments follow the keys: strings, numbers or byte arrays. MSET and MSETNX pair one
      *     with each key
      * @return the command's reply: null, a Long, a Double, a String, or a List of these
-     * @throws LockException.Lost if the lock is no longer held. The command has not run then
+     * @throws LockException.Lost if the lock is no longer held, or if a crash of the server may
+     *     have undone its earlier guarded writes. The command has not run then. Release as usual
      * @throws UnsupportedOperationException over a quorum, or with an application's own connector
      */
     public Object guard(String command, List<String> keys, Object... arguments) {
