@@ -13,6 +13,8 @@ import io.github.redislock.internal.transport.Transport;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.function.Executable;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 
 import java.net.SocketTimeoutException;
 import java.util.List;
@@ -46,6 +48,25 @@ class GuardTest {
                 throw new SocketTimeoutException();
             }
             return replies.remove();
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void jedisChecksAnIdleConnectionAndReplacesOnlyAClosedOne(boolean isClosed) throws Exception {
+        try (ServerProcess server = new ServerProcess();
+                RedisLocks locks = new RedisLocks(Connections.open("jedis", server.port));
+                LockHandle held = locks.get("k").acquire()) {
+            assertEquals(1L, held.guard("INCR", COUNTER));
+            if (isClosed) {
+                server.call("CLIENT KILL TYPE normal");
+            }
+            long before = server.info("total_connections_received");
+            // Only a connection that has been idle for a moment is checked.
+            Thread.sleep(100);
+            assertEquals(2L, held.guard("INCR", COUNTER));
+            // INFO has a connection of its own.
+            assertEquals(isClosed ? 2 : 1, server.info("total_connections_received") - before);
         }
     }
 
