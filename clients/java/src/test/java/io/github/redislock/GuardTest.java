@@ -111,7 +111,7 @@ class GuardTest {
     private static void assertLostByRestart(Executable call) {
         assertEquals(
                 "the lock k was lost: the server has restarted, and may have lost its guarded"
-                    + " writes",
+                        + " writes",
                 assertThrows(LockException.Lost.class, call).getMessage());
     }
 }

@@ -18,6 +18,7 @@ import org.springframework.beans.factory.InitializingBean;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.beans.factory.support.RootBeanDefinition;
+import org.springframework.context.ApplicationContext;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Lazy;
@@ -32,6 +33,7 @@ import java.lang.annotation.Retention;
 import java.lang.annotation.RetentionPolicy;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.RandomAccess;
 import java.util.function.Consumer;
 import java.util.function.Function;
 import java.util.stream.Stream;
@@ -159,6 +161,90 @@ class WithLockSelfCallTest {
         @Override
         public void afterPropertiesSet() {
             sell("a");
+        }
+    }
+
+    @Refused("sellOne")
+    static class UsesAnAnonymousClass extends Stock {
+        public void sellOne() {
+            new Runnable() {
+                @Override
+                public void run() {
+                    sell("a");
+                }
+            }.run();
+        }
+    }
+
+    @Refused("sellOne")
+    static class NestsAnonymousClasses extends Stock {
+        public void sellOne() {
+            new Runnable() {
+                @Override
+                public void run() {
+                    new Runnable() {
+                        @Override
+                        public void run() {
+                            sell("a");
+                        }
+                    }.run();
+                }
+            }.run();
+        }
+    }
+
+    @Refused("the constructor")
+    static class KeepsAnAnonymousClass extends Stock {
+        final Runnable step =
+                new Runnable() {
+                    @Override
+                    public void run() {
+                        sell("a");
+                    }
+                };
+    }
+
+    @Refused("sellOne")
+    static class OverridesAHookInAnAnonymousClass extends Stock {
+        public void sellOne() {
+            new Template<String>() {
+                @Override
+                protected void sell(String id) {
+                    OverridesAHookInAnAnonymousClass.this.sell(id);
+                }
+            }.execute("a");
+        }
+    }
+
+    interface Job extends Runnable {}
+
+    @Refused("sellOne")
+    static class ImplementsAnInheritedMethodInAnInnerClass extends Stock {
+        class Step implements Job {
+            @Override
+            public void run() {
+                work();
+            }
+
+            private void work() {
+                sell("a");
+            }
+        }
+
+        public Runnable sellOne() {
+            return new Step();
+        }
+    }
+
+    @Refused("sellOne")
+    static class UsesALambdaInALocalClass extends Stock {
+        public void sellOne() {
+            class Step {
+                void work() {
+                    List.of("a").forEach(id -> sell(id.strip()));
+                }
+            }
+            new Step().work();
         }
     }
 
@@ -380,6 +466,170 @@ class WithLockSelfCallTest {
         @Override
         public void run() {
             self.ifAvailable(proxy -> proxy.sell("a"));
+        }
+    }
+
+    @Correct
+    static class UsesAnInnerClassUnderItsLock extends Stock implements Runnable {
+        @Override
+        @WithLock("a")
+        public void run() {
+            new Runnable() {
+                @Override
+                public void run() {
+                    sell("a");
+                }
+            }.run();
+        }
+    }
+
+    @Correct
+    static class CallsAPublicHelperFromAnInnerClass extends Stock implements Runnable {
+        public void helper() {
+            sell("a");
+        }
+
+        @Override
+        @WithLock("a")
+        public void run() {
+            new Runnable() {
+                @Override
+                public void run() {
+                    helper();
+                }
+            }.run();
+        }
+    }
+
+    @Correct
+    static class LocksAroundAnInnerClass extends Stock implements Runnable {
+        @Autowired RedisLocks locks;
+
+        @Override
+        public void run() {
+            Runnable step =
+                    new Runnable() {
+                        @Override
+                        public void run() {
+                            sell("a");
+                        }
+                    };
+            locks.get("a").run(step::run);
+        }
+    }
+
+    @Correct
+    static class LocksInsideAnInnerClass extends Stock implements Runnable {
+        @Autowired RedisLocks locks;
+
+        @Override
+        public void run() {
+            new Runnable() {
+                @Override
+                public void run() {
+                    locks.get("a").run(() -> sell("a"));
+                }
+            }.run();
+        }
+    }
+
+    @Correct
+    static class UsesItsProxyInAnInnerClass extends Stock implements Runnable {
+        @Autowired @Lazy UsesItsProxyInAnInnerClass self;
+
+        @Override
+        public void run() {
+            new Runnable() {
+                @Override
+                public void run() {
+                    self.sell("a");
+                }
+            }.run();
+        }
+    }
+
+    @Correct
+    static class GetsItselfInAnInnerClass extends Stock implements Runnable {
+        @Autowired ObjectProvider<GetsItselfInAnInnerClass> self;
+
+        @Override
+        public void run() {
+            self.ifAvailable(
+                    new Consumer<>() {
+                        @Override
+                        public void accept(GetsItselfInAnInnerClass proxy) {
+                            proxy.sell("a");
+                        }
+                    });
+        }
+    }
+
+    @Correct
+    static class SellsInOnlyOneMethodOfAnInnerClass extends Stock implements Runnable {
+        class Cart implements RandomAccess {
+            public int size() {
+                return 1;
+            }
+
+            public void buy() {
+                sell("a");
+            }
+        }
+
+        public int size() {
+            return new Cart().size();
+        }
+
+        @Override
+        @WithLock("a")
+        public void run() {
+            new Cart().buy();
+        }
+    }
+
+    @Correct
+    static class HasAnInnerMethodOfTheSameName extends Stock implements Runnable {
+        class Journal {
+            String sell(String id) {
+                return id;
+            }
+        }
+
+        public String note() {
+            return new Journal().sell("a");
+        }
+
+        @Override
+        @WithLock("a")
+        public void run() {
+            sell("a");
+        }
+    }
+
+    @Retention(RetentionPolicy.RUNTIME)
+    @WithLock("a")
+    @interface LocksA {}
+
+    @Correct
+    static class DeclaresAnInnerBeanThatLocks extends Stock implements Runnable {
+        @Autowired ApplicationContext application;
+
+        class Step implements Job {
+            @Override
+            @LocksA
+            public void run() {
+                sell("a");
+            }
+        }
+
+        @Bean
+        Job step() {
+            return new Step();
+        }
+
+        @Override
+        public void run() {
+            application.getBean(Job.class).run();
         }
     }
 

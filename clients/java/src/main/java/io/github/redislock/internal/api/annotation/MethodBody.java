@@ -7,16 +7,25 @@ import org.springframework.asm.Handle;
 import org.springframework.asm.MethodVisitor;
 import org.springframework.asm.Opcodes;
 import org.springframework.asm.Type;
+import org.springframework.util.ReflectionUtils;
 
 import java.io.IOException;
 import java.io.InputStream;
+import java.io.UncheckedIOException;
+import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
 import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
 import java.util.regex.Pattern;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
 
-/** What {@link SelfCalls} needs to know of one method's bytecode. */
+/**
+ * What {@link SelfCalls} needs to know of one method's bytecode, with the code that it reaches in
+ * inner classes.
+ */
 final class MethodBody extends MethodVisitor {
     /** Code that has a lock, a handle or a token takes care of its lock itself. */
     private static final Pattern LOCK_TYPES =
@@ -41,6 +50,9 @@ final class MethodBody extends MethodVisitor {
 
     /** The descriptors of the values that the method gets from elsewhere. */
     private final Set<String> values = new HashSet<>();
+
+    /** The calls into inner classes whose code has been read. */
+    private final Set<Call> followed = new HashSet<>();
 
     private boolean isCallback;
     private boolean locksByHand;
@@ -87,16 +99,23 @@ final class MethodBody extends MethodVisitor {
                         return body;
                     }
                 };
-        try (InputStream file =
-                type.getResourceAsStream("/" + Type.getInternalName(type) + ".class")) {
-            new ClassReader(file)
-                    .accept(collector, ClassReader.SKIP_DEBUG | ClassReader.SKIP_FRAMES);
-        } catch (RuntimeException unknownFormat) {
-            throw new IOException(unknownFormat);
+        try {
+            read(type, collector);
+        } catch (RuntimeException unreadable) {
+            throw new IOException(unreadable);
         }
         // Such a bridge only makes an inherited method public, and overrides nothing.
         bodies.removeIf(body -> body.has(Opcodes.ACC_BRIDGE) && body.callsItsOwnSignature());
         return bodies;
+    }
+
+    private static void read(Class<?> type, ClassVisitor visitor) {
+        try (InputStream file =
+                type.getResourceAsStream("/" + Type.getInternalName(type) + ".class")) {
+            new ClassReader(file).accept(visitor, ClassReader.SKIP_DEBUG | ClassReader.SKIP_FRAMES);
+        } catch (IOException unreadable) {
+            throw new UncheckedIOException(unreadable);
+        }
     }
 
     /** Returns whether the method has one of these flags of {@link Opcodes}. */
@@ -132,7 +151,10 @@ final class MethodBody extends MethodVisitor {
 
     @Override
     public void visitFieldInsn(int opcode, String holder, String field, String descriptor) {
-        values.add(descriptor);
+        // An inner class's outer object is `this`, and never the proxy.
+        if (!field.startsWith("this$")) {
+            values.add(descriptor);
+        }
         locksByHand |= LOCK_TYPES.matcher(descriptor).find();
     }
 
@@ -174,6 +196,73 @@ final class MethodBody extends MethodVisitor {
         if (mayBeInherited || call.owner.equals(Type.getInternalName(owner))) {
             calls.add(call);
         }
+        if (call.owner.startsWith(Type.getInternalName(owner) + "$") && followed.add(call)) {
+            follow(call);
+        }
+    }
+
+    /**
+     * Counts the called method of an inner class as a part of this one. Whoever creates an object
+     * may have its overriding methods called, like a lambda.
+     */
+    private void follow(Call call) {
+        Class<?> inner;
+        Set<String> callbacks;
+        try {
+            inner = Class.forName(call.owner.replace('/', '.'), false, owner.getClassLoader());
+            callbacks = call.signature.startsWith("<init>") ? overridableNames(inner) : Set.of();
+            if (LockedMethods.isAnnotated(inner)) {
+                // It may be a bean, whose own proxy locks.
+                locksByHand = true;
+            }
+        } catch (ClassNotFoundException | LinkageError | IllegalStateException unusable) {
+            // The inner class needs a library that the application lacks.
+            return;
+        }
+        read(
+                inner,
+                new ClassVisitor(Opcodes.ASM9) {
+                    @Override
+                    public MethodVisitor visitMethod(
+                            int flags,
+                            String method,
+                            String descriptor,
+                            String generic,
+                            String[] exceptions) {
+                        boolean isReached =
+                                call.signature.equals(method + descriptor)
+                                        || callbacks.contains(method);
+                        return isReached ? include(flags, method, descriptor) : null;
+                    }
+                });
+    }
+
+    private MethodVisitor include(int flags, String method, String descriptor) {
+        // A constructor or a static method is passed `this`. Other parameters may be the proxy.
+        if (!"<init>".equals(method) && (flags & Opcodes.ACC_STATIC) == 0) {
+            values.add(descriptor);
+        }
+        return new MethodVisitor(Opcodes.ASM9, this) {
+            @Override
+            public AnnotationVisitor visitAnnotation(String annotation, boolean isVisible) {
+                // It would make a callback of the inner class's method, and not of this one.
+                return null;
+            }
+        };
+    }
+
+    private static Set<String> overridableNames(Class<?> type) {
+        return Stream.concat(
+                        Stream.ofNullable(type.getSuperclass()), Stream.of(type.getInterfaces()))
+                // Only getMethods() has the abstract methods that a supertype inherits from
+                // interfaces.
+                .flatMap(each ->
+                        Stream.of(each.getMethods(), ReflectionUtils.getAllDeclaredMethods(each)))
+                .flatMap(Stream::of)
+                .filter(method ->
+                        (method.getModifiers() & (Modifier.PRIVATE | Modifier.STATIC)) == 0)
+                .map(Method::getName)
+                .collect(Collectors.toSet());
     }
 
     private boolean callsItsOwnSignature() {
