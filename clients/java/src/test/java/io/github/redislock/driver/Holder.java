@@ -37,23 +37,7 @@ final class Holder {
             return true;
         }
         long wait = request.getLong("wait");
-        if (wait > 0 && !request.optBoolean("try") && lock instanceof RedisLock one) {
-            return lockOrThrow(one, Duration.ofMillis(wait));
-        }
         return wait == 0 ? lock.tryLock() : lock.tryLock(wait, TimeUnit.MILLISECONDS);
-    }
-
-    /**
-     * Only {@code run} has an error for a busy lock. The reentry keeps the lock after that call.
-     */
-    private static boolean lockOrThrow(RedisLock lock, Duration wait) throws InterruptedException {
-        try {
-            lock.run(wait, lock::lock);
-            return true;
-        } catch (LockException.Deadlock deadlock) {
-            // Scenarios expect the answer of tryLock.
-            return false;
-        }
     }
 
     private boolean lockUnlessCancelled(Lock lock, JSONObject request) throws InterruptedException {
