@@ -22,8 +22,6 @@ final class ClosingApplication {
     private final Thread shutdown = new Thread(context::close);
 
     ClosingApplication() throws Exception {
-        // Boot 2 has the shorter name.
-        properties.put("spring.redis.port", server.port);
         properties.put("spring.data.redis.port", server.port);
         properties.put("spring.data.redis.repositories.enabled", false);
         context.getEnvironment()
@@ -45,11 +43,10 @@ final class ClosingApplication {
 
     /** Submits a job that does its work when the executor's destroy method waits for it. */
     <T> Future<T> submit(Thread closing, Callable<T> work) {
-        return executor.submit(
-                () -> {
-                    waitUntil("the executor waits", () -> isAwaitingTermination(closing));
-                    return work.call();
-                });
+        return executor.submit(() -> {
+            waitUntil("the executor waits", () -> isAwaitingTermination(closing));
+            return work.call();
+        });
     }
 
     /** Closes the context, and does the work while the shutdown waits for it. */

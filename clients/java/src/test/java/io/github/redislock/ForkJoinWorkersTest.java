@@ -3,6 +3,7 @@ package io.github.redislock;
 import static io.github.redislock.ServerProcess.waitUntil;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -93,26 +94,22 @@ class ForkJoinWorkersTest {
     @ValueSource(booleans = {false, true})
     void anInterruptEndsLockInterruptibly(boolean stopsPool) throws Exception {
         Future<Boolean> waiter =
-                startWaiter(
-                        () -> {
-                            assertThrows(InterruptedException.class, lock::lockInterruptibly);
-                            return Thread.interrupted();
-                        });
+                startWaiter(() -> {
+                    assertThrows(InterruptedException.class, lock::lockInterruptibly);
+                    return Thread.interrupted();
+                });
         interrupt(stopsPool);
-        boolean isStillInterrupted = waiter.get();
-        // On JDK 17, each worker that leaves a stopped pool interrupts the others again.
-        assertTrue(stopsPool || !isStillInterrupted);
+        assertFalse(waiter.get());
     }
 
-    /** On JDK 25, a stopped pool refuses a managed block with an {@link InterruptedException}. */
+    /** A stopped pool refuses a managed block with an {@link InterruptedException}. */
     @Test
     void lockWaitsOnAPoolThatHasAlreadyStopped() throws Exception {
         Future<String> waiter =
-                startWaiter(
-                        () -> {
-                            pool.shutdownNow();
-                            return lock.call(() -> "done");
-                        });
+                startWaiter(() -> {
+                    pool.shutdownNow();
+                    return lock.call(() -> "done");
+                });
         held.close();
         assertEquals("done", waiter.get());
     }
@@ -130,7 +127,7 @@ class ForkJoinWorkersTest {
         } else {
             workers.get(0).interrupt();
         }
-        // On JDK 21, shutdownNow can return first and leave the interrupts to an idle worker.
+        // shutdownNow can return first and leave the interrupts to an idle worker.
         waitUntil("the worker is interrupted", () -> interrupted.contains(workers.get(0)));
     }
 
