@@ -51,7 +51,7 @@ impl Locks {
     /// If the server is starting from an AOF that is known to have all locks, ends the pause in granting (the quiet
     /// time). Likewise ends the pause in voting if the AOF is known to have all votes.
     pub(crate) fn on_loading(&mut self, ctx: Context<'_>, begins_aof: bool) {
-        self.quiet.has_unsettled_flush = false;
+        self.has_unsettled_flush = false;
         if begins_aof && let Some(file) = self.quiet.startup_aof.take() {
             if file.has_all_locks {
                 self.engine.gate.on_complete_aof();
@@ -66,7 +66,7 @@ impl Locks {
     /// `FLUSHALL` gives up every lock, and so also those that a crash has lost. A reload flushes too, but then loads them
     /// within the same command, so call this only after that command.
     pub(crate) fn settle_flush(&mut self) {
-        if mem::take(&mut self.quiet.has_unsettled_flush) {
+        if mem::take(&mut self.has_unsettled_flush) {
             self.engine.gate.on_lost_leases_given_up();
             self.journal.empty_file(outlook(&self.engine.gate));
         }
