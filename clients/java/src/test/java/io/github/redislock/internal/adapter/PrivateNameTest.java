@@ -10,12 +10,13 @@ import org.junit.jupiter.api.Test;
 /** Runs with every version of the table. */
 class PrivateNameTest {
     @Test
-    void theLibrariesHaveEveryNameThatIsRequired() throws Exception {
-        for (PrivateName name : PrivateName.values()) {
-            if (name.need == PrivateName.Need.REQUIRED) {
-                assertTrue(name.existsIn(Class.forName(name.owner)), name::toString);
-            }
-        }
+    void theClientsHaveEveryNameThatIsRequired() throws Exception {
+        assertNamesExist(false);
+    }
+
+    @Test
+    void springHasEveryNameThatIsRequired() throws Exception {
+        assertNamesExist(true);
     }
 
     @Test
@@ -25,5 +26,14 @@ class PrivateNameTest {
                         LockException.class,
                         () -> PrivateName.SPRING_LETTUCE_CLIENT.call(new Object()));
         assertTrue(failure.getMessage().contains("createClient()"), failure::toString);
+    }
+
+    private static void assertNamesExist(boolean ofSpring) throws ClassNotFoundException {
+        for (PrivateName name : PrivateName.values()) {
+            if (name.need == PrivateName.Need.REQUIRED
+                    && name.name().startsWith("SPRING_") == ofSpring) {
+                assertTrue(name.existsIn(Class.forName(name.owner)), name::toString);
+            }
+        }
     }
 }
