@@ -83,8 +83,12 @@ def a_crash_frees_no_lock(options, flavour):
         server.crash()
         server.start_again()
         assert has_data(server)
-        assert server.call("EXISTS", "order") == 0
         assert int(server.info("lock")["lock_quiet_ms"]) > 60000
+        # The rival gets nil if the journal's writer was quicker than the crash, and otherwise an error.
+        try:
+            assert server.call("LOCK.ACQUIRE", "order", "bob", 60000) is None
+        except ReplyError as error:
+            assert str(error).startswith("QUIET"), error
 
         # No `user default` line has appeared, so a password that is added later counts.
         server.add_line("requirepass later")
