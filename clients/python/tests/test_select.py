@@ -1,6 +1,8 @@
 """`select()` moves one connection of a pool, and must not separate a lock from its rivals."""
 
 import asyncio
+import subprocess
+import sys
 
 import pytest
 import redis
@@ -57,6 +59,33 @@ def test_a_client_may_return_to_its_own_database(server, own):
     client.select(3)
     client.select(own)
     assert_locks_in(server, 2, client)
+
+
+def test_a_refused_select_moves_nothing(server, client):
+    with pytest.raises(redis.ResponseError):
+        client.select(99)
+    assert_locks_in(server, 0, client)
+
+
+def test_a_moved_client_may_inspect(client):
+    with Lock(client, "k") as lock:
+        client.select(2)
+        assert Lock(client, "k").inspect().token == lock.token
+
+
+@pytest.mark.parametrize("name", ["redis", "valkey"])
+def test_the_client_may_be_imported_later_as_after_gevents_patch(server, name):
+    program = f"""
+import sys
+from redis_lock_client import Lock
+assert "{name}" not in sys.modules
+import {name}
+client = {name}.{name.title()}(port={server.port})
+client.select(2)
+Lock(client, "k").acquire()
+"""
+    run = subprocess.run([sys.executable, "-c", program], capture_output=True, check=False)
+    assert REMEDY.encode() in run.stderr
 
 
 def test_a_pipeline_or_a_borrowed_connection_may_select(server, client):

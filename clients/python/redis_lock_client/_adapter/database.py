@@ -5,13 +5,18 @@ redis-py keeps no record of that call, so this module wraps it, without changing
 
 import contextlib
 import functools
-import importlib.machinery
-import importlib.util
+import sys
+from collections.abc import Awaitable
 from typing import Any
 
 from .._errors import LockError
 from .borrowed import must_borrow
 from .library import library_of
+
+# Each package imports this module right after the one with its client's class.
+_LATER_MODULES = [
+    f"{name}{half}.sentinel" for name in ("redis", "valkey") for half in ("", ".asyncio")
+]
 
 
 def check_database(client: object) -> None:
@@ -26,20 +31,24 @@ def check_database(client: object) -> None:
 
 
 def watch_select() -> None:
-    """Call this on import, because programs select before they create their first lock."""
-    for name in filter(_may_be_library, ("redis", "valkey")):
-        for half in name, f"{name}.asyncio":
-            with contextlib.suppress(ImportError, AttributeError):
-                _record_select(getattr(importlib.import_module(half), name.title()), half != name)
+    """Call this on import, because programs select before they create their first lock.
+
+    It must not import a Redis client, since gevent may patch only after this import.
+    """
+    for name in filter(sys.modules.__contains__, _LATER_MODULES):
+        _ImportWatcher.find_spec(name)
+    sys.meta_path.insert(0, _ImportWatcher)
 
 
-def _may_be_library(name: str) -> bool:
-    """The application may have a file or folder of the same name, whose code must not run."""
-    with contextlib.suppress(ValueError):
-        spec = importlib.util.find_spec(name)
-        folders = list(spec.submodule_search_locations or ()) if spec else []
-        return bool(importlib.machinery.PathFinder.find_spec(f"{name}.sentinel", folders))
-    return False
+class _ImportWatcher:
+    """Finds no module, but sees when a client's class has been imported."""
+
+    @staticmethod
+    def find_spec(name: str, *_: object) -> None:
+        if name in _LATER_MODULES:
+            module = sys.modules.get(name.replace("sentinel", "client"))
+            with contextlib.suppress(AttributeError):
+                _record_select(getattr(module, name.partition(".")[0].title()), "asyncio" in name)
 
 
 def _record_select(kind: Any, is_async: bool) -> None:
@@ -47,11 +56,19 @@ def _record_select(kind: Any, is_async: bool) -> None:
 
     @functools.wraps(select)
     def wrapper(client: Any, index: int | str | bytes, **options: Any) -> object:
+        def record(reply: object) -> object:
+            number = index.decode("latin-1") if isinstance(index, bytes) else str(index)
+            client.connection_pool._redis_lock_selected = number
+            return reply
+
+        async def record_later(reply: Awaitable[object]) -> object:
+            return record(await reply)
+
+        reply = select(client, index, **options)
         # A pipeline raises TypeError here. It can select its database again before it ends.
         with contextlib.suppress(TypeError):
             if not must_borrow(library_of(client, is_async), client):
-                number = index.decode("latin-1") if isinstance(index, bytes) else str(index)
-                client.connection_pool._redis_lock_selected = number
-        return select(client, index, **options)
+                return record_later(reply) if is_async else record(reply)
+        return reply
 
     kind.select = wrapper
