@@ -78,6 +78,16 @@ def test_a_holder_may_gather_helpers_that_do_not_pause(lock):
     asyncio.run(main())
 
 
+def test_a_holder_may_await_an_eager_task(lock):
+    async def main():
+        asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
+        with lock():
+            await asyncio.create_task(helper(lock()))
+            await asyncio.gather(helper(lock(), False), helper(lock(), False))
+
+    asyncio.run(main())
+
+
 def test_readers_may_overlap(lock):
     async def main():
         with lock(shared=True):

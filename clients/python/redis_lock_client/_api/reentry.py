@@ -35,6 +35,8 @@ def _has_rival(lease: Lease) -> bool:
     """Whether another task is inside the lock, and does not await the caller."""
     tasks = {each.task for each in lease.holds.copy() if isinstance(each, Ticket)}
     rivals = {task for task in tasks if isinstance(task, asyncio.Task) and not task.done()}
+    # A holder that starts an eager task runs it inside that call, before it can await it.
+    rivals = {task for task in rivals if not getattr(task.get_coro(), "cr_running", False)}
     rivals -= {caller := AsyncioRuntime.runner()}
     graphs = [asyncio.capture_call_graph(limit=0)] if rivals and caller else []
     while graphs:
