@@ -302,6 +302,41 @@ class WithLockSelfCallTest {
         }
     }
 
+    static class Plan implements Runnable {
+        @Override
+        public void run() {
+            step();
+        }
+
+        protected void step() {}
+    }
+
+    @Correct
+    static class SharesItsSuperclassWithAnAnonymousClass extends Plan {
+        @Autowired Till till;
+
+        @Override
+        @WithLock("a")
+        public void run() {
+            super.run();
+        }
+
+        @Override
+        @WithLock("a")
+        protected void step() {
+            till.ring();
+        }
+
+        public void rehearse() {
+            new Plan() {
+                @Override
+                public void run() {
+                    super.run();
+                }
+            }.run();
+        }
+    }
+
     /** The check cannot see that {@link Facade} locks for this bean. */
     @Refused("sellAll")
     static class ReliesOnAFacade extends Stock {

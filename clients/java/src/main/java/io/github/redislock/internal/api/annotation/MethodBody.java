@@ -248,6 +248,15 @@ final class MethodBody extends MethodVisitor {
                 // It would make a callback of the inner class's method, and not of this one.
                 return null;
             }
+
+            @Override
+            public void visitMethodInsn(
+                    int opcode, String receiver, String callee, String type, boolean isInterface) {
+                // `super` is the inner object here, even if the bean has the same superclass.
+                boolean isVirtual =
+                        opcode == Opcodes.INVOKEVIRTUAL || opcode == Opcodes.INVOKEINTERFACE;
+                note(new Call(receiver, callee + type, isVirtual), false);
+            }
         };
     }
 
