@@ -252,6 +252,18 @@ on_servers! {
         assert!(text.contains(FOUND), "{text}");
     }
 
+    fn without_the_acl_command_only_the_own_users_hellos_are_believed(flavour) needs(replicaof, own_config) {
+        let build = || Server::build(flavour).without_follower().config("rename-command ACL", "").config("user app", "on >secret &* +publish +client|setname");
+        let primary = build().start();
+        let replica = build().replica_of(&primary).start();
+        let _sentinels = Sentinels::watch(flavour, primary.port(), &[replica.port()]);
+        let mut forger = Forger { connection: primary.raw(), mock: Proxy::start() };
+        assert_eq!(forger.connection.call("AUTH app secret"), "OK");
+        assert_eq!(forger.connection.call("CLIENT SETNAME sentinel-00000000-cmd"), "OK");
+        let text = forger.watch_doctor(doctor(&primary), |forger| forger.publish("00000000"));
+        assert!(text.contains(FOUND), "{text}");
+    }
+
     fn the_stop_hook_finds_a_sentinel_behind_nat_and_host_names(flavour) needs(replicaof, own_config) {
         let build = || {
             Server::build(flavour)
