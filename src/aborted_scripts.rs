@@ -9,9 +9,9 @@ use crate::error::Error;
 use crate::memory::read_write_counters;
 use foldhash::HashMap;
 use foldhash::quality::RandomState;
-use lock::gate::Cause;
+use lock::gate::{Cause, Doubt, Gate};
 use lock::refusal::Refusal;
-use lock::time::MonotonicMillis;
+use lock::time::{MonotonicMillis, Now};
 use module_api::{Context, Filter, Incoming, Module, info_texts};
 use std::hash::BuildHasher;
 
@@ -30,7 +30,14 @@ pub(crate) struct AbortedScripts {
     /// The last command, if it was a script.
     last: Option<Call>,
     /// Until when each is refused, by the hash of its text, SHA-1 or function name.
-    refused: HashMap<u64, MonotonicMillis>,
+    refused: HashMap<u64, Until>,
+}
+
+#[derive(Clone, Copy)]
+enum Until {
+    Time(MonotonicMillis),
+    /// While renewals are refused. A pause may follow, but a script that renews must run in that.
+    Evidence,
 }
 
 struct Call {
@@ -40,7 +47,7 @@ struct Call {
 }
 
 struct RefusalAfterWrite {
-    until: MonotonicMillis,
+    until: Until,
     /// Stays the same if the script has caught the error.
     failed_scripts: u64,
 }
@@ -79,15 +86,19 @@ impl AbortedScripts {
         error: &Error,
         now: MonotonicMillis,
     ) {
-        let left_ms = match error {
-            // Only evidence ends these.
+        let until = match error {
             Error::Refused(
-                Refusal::Quiet(_, Cause::Doubt(_) | Cause::LostReplica)
+                Refusal::Quiet(
+                    _,
+                    Cause::Doubt(Doubt::Fenced(_) | Doubt::Unconfirmed) | Cause::LostReplica,
+                )
                 | Refusal::Fenced(_)
                 | Refusal::Unconfirmed
                 | Refusal::LongLease,
-            ) => u64::MAX,
-            Error::Refused(Refusal::Quiet(ms, _)) => *ms,
+            ) => Until::Evidence,
+            Error::Refused(Refusal::Quiet(ms, _)) => {
+                Until::Time(MonotonicMillis(now.0.saturating_add(*ms)))
+            }
             _ => return,
         };
         // A worker's loop can empty its queue before the cron notices the pause.
@@ -98,18 +109,20 @@ impl AbortedScripts {
             .filter(|call| call.write_counters != read_write_counters())
         {
             call.refusal = Some(RefusalAfterWrite {
-                until: MonotonicMillis(now.0.saturating_add(left_ms)),
+                until,
                 failed_scripts: count_failed_scripts(),
             });
         }
     }
 
-    /// Returns the script to run instead, if this one is refused. `is_paused` is asked afresh, since evidence or `LOCK.QUIET END` may have ended the pause early.
+    /// Returns the script to run instead, if this one is refused.
+    ///
+    /// The gate is asked afresh, since evidence or `LOCK.QUIET END` may have ended the pause early.
     pub(crate) fn on_command(
         &mut self,
         command: Incoming<'_>,
-        is_paused: bool,
-        now: MonotonicMillis,
+        gate: &Gate,
+        now: Now,
     ) -> Option<&'static [u8]> {
         if let Some(Call {
             script,
@@ -121,11 +134,14 @@ impl AbortedScripts {
         {
             self.refused.insert(script, refusal.until);
         }
-        if !is_paused || !command.starts_script() {
+        if !command.starts_script() || gate.status(now).is_none() {
             return None;
         }
         let script = self.hasher.hash_one(command.word(1));
-        if self.refused.get(&script).is_some_and(|until| now < *until) {
+        if self.refused.get(&script).is_some_and(|until| match until {
+            Until::Time(end) => now.monotonic.as_millis() < *end,
+            Until::Evidence => gate.refuses_renewals(now),
+        }) {
             return Some(REFUSAL);
         }
         self.last = Some(Call {

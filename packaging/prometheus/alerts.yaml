@@ -80,7 +80,7 @@ groups:
           description: >-
             With lock_quiet_reason 2, it was promoted, and waits for locks that it may lack to expire. With 6, it is fenced:
             it has no evidence that it is still the primary, and renews no leases either. If the Sentinels name another
-            primary, move the clients there. If they are down, start them. Send LOCK.QUIET END only if no replica was promoted.
+            primary, move the clients there. If they are down, start them. Send LOCK.QUIET END only if LOCK.DOCTOR advises it.
 
       # The module retries by itself, so a brief failure needs nobody.
       - alert: LockJournalFailing

@@ -33,7 +33,7 @@ pub enum Refusal {
     #[error("NOREPLICAS the replicas have not confirmed yet that they still follow this server")]
     Unconfirmed,
     /// Like `Unconfirmed`, on a primary that is not strict.
-    #[error("NOREPLICAS this server may have been replaced: {0}")]
+    #[error("NOREPLICAS this server may have been replaced: {0}. See LOCK.DOCTOR")]
     Fenced(FenceCause),
     /// Like `Fenced`, for a lease that would outlast a successor's pause.
     #[error(

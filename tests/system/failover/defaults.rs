@@ -17,6 +17,7 @@ const FENCE_DELAY: Duration = Duration::from_secs(8);
 const STALLED: &str = "4";
 const FENCED: &str = "6";
 const LOST_REPLICA: &str = "7";
+const UNCONFIRMED: &str = "most Sentinels have not confirmed it";
 
 fn ok(server: &Server, command: &str) {
     assert_eq!(server.call(command), "OK", "{command}");
@@ -46,6 +47,10 @@ fn hand_over(old: &Server) {
 
 fn is_paused(server: &Server) -> bool {
     server.info_number("lock", "lock_quiet_ms") > 0
+}
+
+fn advises_quiet_end(server: &Server) -> bool {
+    format!("{:?}", server.call("LOCK.DOCTOR")).contains("send LOCK.QUIET END")
 }
 
 /// How long `server` says that a new lock of `ttl` must wait after its promotion.
@@ -164,7 +169,7 @@ on_every_server! {
     }
 
     fn doctor_notes_leases_that_a_failover_does_not_cover(flavour) needs(replicaof, plaintext) {
-        let has_note = |server: &Server| format!("{:?}", server.call("LOCK.DOCTOR")).contains("Leases of 600000 ms are in use");
+        let has_note = |server: &Server| format!("{:?}", server.call("LOCK.DOCTOR")).contains("Leases of 600000 ms were asked for");
         let primary = Server::build(flavour).without_follower().start();
         assert!(primary.call("LOCK.ACQUIRE held a 600000").as_int() > 0);
         assert!(!has_note(&primary));
@@ -269,7 +274,8 @@ on_every_server! {
         let site = site(flavour, &[]);
         let primary = &site.primary.server;
         site.primary.network.cut_off_from_all_but(&[]);
-        wait_for_fence(primary, "send LOCK.QUIET END");
+        wait_for_fence(primary, UNCONFIRMED);
+        assert!(advises_quiet_end(primary));
         ok(primary, "LOCK.QUIET END");
         assert_eq!(primary.call("LOCK.RENEW held a 600000"), 1);
     }
@@ -282,7 +288,7 @@ on_servers! {
         let site = site(flavour, &[]);
         let primary = &site.primary.server;
         site.primary.network.cut_off_from_all_but(&[]);
-        wait_for_fence(primary, "neither all its replicas nor most Sentinels");
+        wait_for_fence(primary, UNCONFIRMED);
         site.primary.network.heal();
         eventually("a grant", || primary.call("LOCK.ACQUIRE free b 600000").error_code().is_none());
     }
@@ -294,7 +300,7 @@ on_servers! {
         assert_eq!(primary.call("LOCK.RENEW held a 600000"), 1);
         assert!(!is_paused(primary));
         site.primary.network.cut_off_from_all_but(&[]);
-        wait_for_fence(primary, "neither all its replicas nor most Sentinels");
+        wait_for_fence(primary, UNCONFIRMED);
         ok(primary, "replicaof no one");
         assert!(primary.info_number("lock", "lock_quiet_ms") > 50_000);
         site.primary.network.heal();
@@ -309,9 +315,38 @@ on_servers! {
         let server = primary.server.restart();
         let reply = server.call("LOCK.RENEW held a 600000");
         assert!(reply.as_text().contains("this server may have been replaced"), "{reply:?}");
+        assert_eq!(server.call("LOCK.ACQUIRE free b 30000").error_code(), Some("QUIET"));
+        let mut waiter = server.raw();
+        waiter.send("LOCK.ACQUIRE free b 30000 BLOCK 0");
+        wait_until("the waiter", || server.info_number("lock", "lock_waiters") == 1);
         primary.network.heal();
-        eventually("a grant", || server.call("LOCK.ACQUIRE free b 30000").error_code().is_none());
+        eventually("a grant", || server.info_number("lock", "lock_handovers") > 0);
+        assert!(waiter.read().as_int() > 0);
         assert!(!server.log().contains("it was fenced"), "{}", server.log());
+    }
+
+    fn pause_behind_a_fence_is_not_advised_away_and_lets_a_script_renew(flavour) needs(replicaof, plaintext) {
+        let Site { sentinels: _sentinels, primary, replicas: [replica] } = site(flavour, &[]);
+        assert!(primary.server.call("LOCK.ACQUIRE short a 60000").as_int() > 0);
+        replica.server.kill();
+        primary.network.cut_off_from_all_but(&[]);
+        let server = primary.server.kill().start();
+        assert!(!advises_quiet_end(&server));
+        let heartbeat = ("EVAL", "redis.call('INCR', 'beats') return redis.call('LOCK.RENEW', KEYS[1], 'a', 60000)", 1, "held");
+        assert_eq!(server.call(heartbeat).error_code(), Some("NOREPLICAS"));
+        primary.network.heal();
+        eventually("the fence to end", || server.call("LOCK.RENEW held a 60000") == 1);
+        assert_eq!(server.call(heartbeat), 1);
+        assert!(is_paused(&server));
+    }
+
+    fn operator_may_take_a_replica_out_of_a_shard_that_has_just_stopped(flavour) needs(replicaof, plaintext) {
+        let Site { sentinels: _sentinels, primary: _primary, replicas: [replica] } = site(flavour, &[]);
+        wait_for_hellos(&replica.server);
+        replica.network.cut_off_from_all_but(&[]);
+        ok(&replica.server, "REPLICAOF NO ONE");
+        ok(&replica.server, "LOCK.QUIET END");
+        assert_no_fence(&replica.server, || ());
     }
 
     fn long_leases_wait_for_seconds_after_the_loss_of_a_replica(flavour) needs(replicaof, plaintext) {
@@ -328,6 +363,7 @@ on_servers! {
             "LOCK.DOCTOR",
         ]);
         assert_eq!((replies[0].error_code(), replies[1].error_code()), (Some("QUIET"), Some("NOREPLICAS")));
+        assert!(!replies[0].as_text().starts_with("QUIET 1 ms"), "{replies:?}");
         assert!(replies[2].as_int() > 0);
         assert!(replies[3].as_text().contains("lock_quiet_above_ttl_ms:60000"));
         assert!(format!("{:?}", replies[4]).contains("grants no locks with a TTL above 60000 ms now: "));

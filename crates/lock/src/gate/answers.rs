@@ -21,6 +21,8 @@ pub struct Status {
     pub left_ms: Option<u64>,
     /// Whether that countdown begins only once `min-replicas-to-write` is met.
     pub awaits_replicas: bool,
+    /// What is left of the pauses, which can run behind a doubt.
+    pub pause_ms: u64,
     /// The longest TTL that is granted now, or 0.
     pub granted_ttl_ms: u64,
     /// While none is: the longest TTL that will be granted first, and in how many milliseconds, if others wait longer.
@@ -48,6 +50,22 @@ impl Gate {
         }
     }
 
+    /// Fails if a new lease of `ttl` must not even be waited for, since the client should look for another primary.
+    /// After a restart, and during a pause, waiting is as good until a successor is known.
+    pub(crate) fn check_acquire(&self, ttl: Ttl, now: Now) -> Result<(), Refusal> {
+        match self.check_renewal(ttl, now) {
+            Err(Refusal::Fenced(FenceCause::Restart)) => Ok(()),
+            refusal @ Err(Refusal::Fenced(FenceCause::Successor)) => refusal,
+            Err(_) if self.is_paused(Some(ttl), now) => Ok(()),
+            checked => checked,
+        }
+    }
+
+    /// Whether some leases are not renewed either. Only evidence ends that.
+    pub fn refuses_renewals(&self, now: Now) -> bool {
+        self.is_primary_role_unconfirmed(now) || self.fence.bars_long_leases()
+    }
+
     /// The milliseconds until a new lease of `ttl` is granted, and why, unless it is granted now. While the end depends
     /// on evidence, the time is only an estimate.
     pub fn wait(&self, ttl: Option<Ttl>, now: Now) -> Option<(u64, Cause)> {
@@ -72,7 +90,10 @@ impl Gate {
     }
 
     fn wait_ignoring_doubt(&self, ttl: Option<Ttl>, now: Now) -> Option<(u64, Cause)> {
-        let mut wait = (self.bars(ttl)).then_some((UNKNOWN_MS, Cause::LostReplica));
+        let mut wait = self.bars(ttl).then(|| {
+            let ms = self.fence.long_lease_wait_ms(now.monotonic.as_millis());
+            (ms.max(UNKNOWN_MS), Cause::LostReplica)
+        });
         for pause in &self.pauses {
             let ms = pause.left_ms(ttl, now.monotonic.as_millis());
             wait = longer(wait, (ms > 0).then_some((ms, pause.cause)));
@@ -144,6 +165,7 @@ impl Gate {
             cause: Cause::LostReplica,
             left_ms: self.wait(None, now).map(|(ms, _)| ms),
             awaits_replicas,
+            pause_ms: pause.map_or(0, |(ms, _)| ms),
             granted_ttl_ms: 0,
             first: None,
         };

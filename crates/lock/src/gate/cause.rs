@@ -50,9 +50,8 @@ pub enum FenceCause {
     #[error("the Sentinels name another primary. Connect to that one")]
     Successor,
     #[error(
-        "it hears neither all its replicas nor most Sentinels. Connect to the primary that they name. This ends 4 \
-         seconds after they are back, or after ten minutes. If they are down and no replica was promoted, send \
-         LOCK.QUIET END"
+        "it has lost a replica, and most Sentinels have not confirmed it since. Connect to the primary that they \
+         name. This ends 4 seconds after the Sentinels are back, or at the latest after ten minutes"
     )]
     Silence,
     #[error(
@@ -70,7 +69,7 @@ pub enum FenceCause {
     Stall,
     #[error(
         "it has restarted, and waits for its Sentinels, its replicas or its cluster. Try again, since this normally \
-         ends within seconds. If they are gone and no replica was promoted, send LOCK.QUIET END"
+         ends within seconds"
     )]
     Restart,
 }

@@ -226,3 +226,29 @@ fn marks_are_read_as_they_were_written() {
     }
     assert_eq!(Mark::parse(b"redis-lock-lease-\xff"), Mark::Nothing);
 }
+
+#[test]
+fn paused_primary_sends_acquirers_away_once_it_knows_its_successor() {
+    let (mut gate, ttl) = (gate(DEFAULTS), Ttl::clamped(30_000));
+    let standing = Standing {
+        replicas: 1,
+        sentinels: 1,
+        term: Some(0),
+        longest_lease_ms: 0,
+    };
+    gate.on_restart(standing, MonotonicMillis(0));
+    gate.on_lost_leases(30_000, MonotonicMillis(0));
+    gate.update(&WithReplicas(0), at(0));
+    assert_eq!(gate.check_acquire(ttl, at(0)), Ok(()));
+
+    let hello = format!("10.0.0.1,26379,{},1,main,10.0.0.2,6379,1", "a".repeat(40));
+    for ms in (100..6_000).step_by(100) {
+        gate.on_hello(hello.as_bytes(), MonotonicMillis(ms));
+        gate.update(&WithReplicas(0), at(ms));
+    }
+    assert!(gate.is_paused(Some(ttl), at(6_000)));
+    assert_eq!(
+        gate.check_acquire(ttl, at(6_000)),
+        Err(Refusal::Fenced(FenceCause::Successor))
+    );
+}

@@ -16,7 +16,7 @@ use super::rule::SafetyRule;
 use super::standing::Standing;
 use crate::gate::{FenceCause, Turn};
 use crate::time::{MonotonicMillis, Now, UnixMillis};
-use hearing::{HEARING_MS, ROUND_MS};
+use hearing::{HEARING_MS, Hearing, ROUND_MS};
 use peak::Peak;
 use primaries::Primaries;
 use replicas::Replicas;
@@ -127,6 +127,10 @@ impl Fence {
         if !self.is_open() {
             self.sentinels.adopt_epoch();
             self.enter(State::Open);
+        }
+        // Sentinels that have just been stopped are still heard, and their silence would raise the fence again.
+        if !self.has_all_replicas() {
+            self.sentinels.hearing = Hearing::default();
         }
         let peak = |count| Peak { count, at };
         self.sentinels.known = peak(self.sentinels.hearing.heard());
@@ -343,6 +347,11 @@ impl Fence {
     /// Whether a successor may exist that the fence cannot know of yet. A lease above its pause would outlast that.
     pub(crate) fn bars_long_leases(&self) -> bool {
         self.bars_long_leases
+    }
+
+    /// For how much longer the Sentinels' news bars long leases. A cluster can take more or less.
+    pub(crate) fn long_lease_wait_ms(&self, MonotonicMillis(now): MonotonicMillis) -> u64 {
+        (self.replicas.loss.as_ref()).map_or(0, |loss| (loss.at + HEARING_MS).saturating_sub(now))
     }
 
     pub(crate) fn refuses_anything(&self) -> bool {
