@@ -40,9 +40,14 @@ impl EvictionMonitor {
         if was_possible || !self.can_evict_locks {
             return;
         }
-        ctx.warn(
-            "redis-lock: maxmemory-policy can evict locks that are still held; set it to noeviction",
-        );
+        let remedy = if self.evicts_by_use {
+            "other keys go first, and only noeviction rules it out"
+        } else {
+            "set it to noeviction"
+        };
+        ctx.warn(&format!(
+            "redis-lock: maxmemory-policy can evict locks that are still held; {remedy}"
+        ));
     }
 
     /// Whether locks can be evicted. If so, the module subscribes to key removals to count the evicted locks.

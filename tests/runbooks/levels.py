@@ -45,7 +45,7 @@ def setup_keeps_checks_and_own_settings(options, flavour):
         with stock(flavour, *lines) as server:
             assert "PROBLEM" in configure(options, server, "setup", FLAG, "--yes", status=1)
     with stock(flavour, "maxmemory 1gb", "maxmemory-policy allkeys-lfu") as server:
-        assert "held locks last" in apply(options, server, FLAG)[1]
+        assert "held locks go last" in apply(options, server, FLAG)[1]
     with stock(flavour) as server:
         server.call("CONFIG", "SET", "min-replicas-to-write", 1)
         assert "Your min-replicas-to-write 1 stays" in apply(options, server, FLAG)[1]
@@ -84,7 +84,7 @@ def doctor_excuses_only_the_strict_settings(options, flavour):
         for server, name, value, status, words in (
             (replica, "replica-read-only", "no", 1, "This replica accepts writes"),
             (replica, "maxmemory-policy", "volatile-lru", 1, "can be evicted"),
-            (replica, "maxmemory-policy", "allkeys-lru", 0, "held locks last"),
+            (replica, "maxmemory-policy", "allkeys-lru", 0, "held locks go last"),
             (primary, "tcp-keepalive", 0, 1, "dead clients"),
             (primary, "min-replicas-to-write", 2, 1, "NOREPLICAS"),
             (primary, "min-replicas-to-write", 1, 0, "can stop all writes"),

@@ -105,6 +105,8 @@ pub(crate) fn summary(snapshot: &Snapshot) -> String {
     };
     let quiet = match snapshot.figure("quiet_ms") {
         None | Some(0) => String::new(),
+        // The server does not know for how long.
+        Some(1) => "  quiet".to_owned(),
         Some(ms) => format!(
             "  quiet {}",
             duration(i64::try_from(ms).unwrap_or(i64::MAX))
