@@ -95,6 +95,11 @@ on_every_server! {
         let (old, new) = (last_modules(), current_modules());
         let build = || with_last_release(flavour).without_follower().config("appendfsync", "everysec");
         let upgrade = |server: Server| {
+            // After a full sync, a replica refuses to stop until it has written its AOF.
+            wait_until("the AOF", || {
+                let info = server.info("persistence");
+                info["aof_rewrite_in_progress"] == "0" && info["aof_rewrite_scheduled"] == "0"
+            });
             let stopped = server.shutdown();
             replace_modules(&stopped, &old, &new);
             stopped.start()
