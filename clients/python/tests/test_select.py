@@ -67,10 +67,10 @@ def test_a_refused_select_moves_nothing(server, client):
     assert_locks_in(server, 0, client)
 
 
-def test_a_moved_client_may_inspect(client):
-    with Lock(client, "k") as lock:
-        client.select(2)
-        assert Lock(client, "k").inspect().token == lock.token
+def test_a_moved_client_is_not_told_of_another_databases_lock(client):
+    client.select(2)
+    with pytest.raises(LockError, match=REMEDY):
+        Lock(client, "k").inspect()
 
 
 @pytest.mark.parametrize("name", ["redis", "valkey"])

@@ -147,6 +147,7 @@ class BaseLock:
     def _session(self) -> ServerSession | QuorumSession:
         if self._key_function is not None:
             raise TypeError(ONLY_DECORATOR)
+        check_database(self._client)
         return session_of(self._client, self._runtime)
 
     async def _try_acquire(self, wait: float | timedelta | None) -> bool:
@@ -160,7 +161,6 @@ class BaseLock:
         return True
 
     async def _acquire(self, settings: Settings, is_block: bool = False) -> Hold:
-        check_database(self._client)
         return await Entry(self._session(), self._waiters, self._holds, settings, is_block).run()
 
     async def _enter(self) -> Hold:
