@@ -84,7 +84,7 @@ def a_crash_frees_no_lock(options, flavour):
         server.start_again()
         assert has_data(server)
         assert int(server.info("lock")["lock_quiet_ms"]) > 60000
-        # The rival gets nil if the journal's writer was quicker than the crash, and otherwise an error.
+        # The rival gets nil if the grant has reached the journal, and otherwise an error.
         try:
             assert server.call("LOCK.ACQUIRE", "order", "bob", 60000) is None
         except ReplyError as error:
