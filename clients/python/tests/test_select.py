@@ -88,6 +88,14 @@ Lock(client, "k").acquire()
     assert REMEDY.encode() in run.stderr
 
 
+def test_another_import_hook_may_delegate_by_keywords():
+    for finder in sys.meta_path:
+        if "redis_lock_client" in getattr(finder, "__module__", ""):
+            assert finder.find_spec(fullname="absent", path=None, target=None) is None
+            return
+    pytest.fail("the watcher is not installed")
+
+
 def test_a_pipeline_or_a_borrowed_connection_may_select(server, client):
     pipeline = client.pipeline().select(3)
     assert_locks_in(server, 0, client)

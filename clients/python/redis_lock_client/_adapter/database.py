@@ -44,11 +44,12 @@ class _ImportWatcher:
     """Finds no module, but sees when a client's class has been imported."""
 
     @staticmethod
-    def find_spec(name: str, *_: object) -> None:
-        if name in _LATER_MODULES:
-            module = sys.modules.get(name.replace("sentinel", "client"))
+    def find_spec(fullname: str, path: object = None, target: object = None) -> None:
+        if fullname in _LATER_MODULES:
+            module = sys.modules.get(fullname.replace("sentinel", "client"))
             with contextlib.suppress(AttributeError):
-                _record_select(getattr(module, name.partition(".")[0].title()), "asyncio" in name)
+                kind = getattr(module, fullname.partition(".")[0].title())
+                _record_select(kind, "asyncio" in fullname)
 
 
 def _record_select(kind: Any, is_async: bool) -> None:
