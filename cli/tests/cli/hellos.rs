@@ -253,7 +253,7 @@ on_servers! {
     }
 
     fn without_the_acl_command_only_the_own_users_hellos_are_believed(flavour) needs(replicaof, own_config) {
-        let build = || Server::build(flavour).without_follower().config("rename-command ACL", "").config("user app", "on >secret &* +publish +client|setname");
+        let build = || Server::build(flavour).without_follower().config("rename-command ACL", "").config("user app", "on >secret ~* &* +@all -slaveof -replicaof -config|rewrite");
         let primary = build().start();
         let replica = build().replica_of(&primary).start();
         let _sentinels = Sentinels::watch(flavour, primary.port(), &[replica.port()]);
@@ -262,6 +262,11 @@ on_servers! {
         assert_eq!(forger.connection.call("CLIENT SETNAME sentinel-00000000-cmd"), "OK");
         let text = forger.watch_doctor(doctor(&primary), |forger| forger.publish("00000000"));
         assert!(text.contains(FOUND), "{text}");
+
+        let mut narrow = doctor(&primary);
+        narrow.envs(login("app"));
+        let text = forger.watch_doctor(narrow, |forger| forger.publish("00000000"));
+        assert!(text.contains("from forged ones"), "{text}");
     }
 
     fn the_stop_hook_finds_a_sentinel_behind_nat_and_host_names(flavour) needs(replicaof, own_config) {
