@@ -66,9 +66,13 @@ fn count_failed_scripts() -> u64 {
 
 impl AbortedScripts {
     /// Listens only during a pause, and forgets the scripts at its end. Call it periodically, between commands.
-    pub(crate) fn follow_pause<M: Module>(&mut self, ctx: Context<'_>, is_paused: bool) {
-        if is_paused {
+    pub(crate) fn follow_pause<M: Module>(&mut self, ctx: Context<'_>, gate: &Gate, now: Now) {
+        if !ctx.is_replica() && gate.status(now).is_some() {
             self.filter.listen::<M>(ctx);
+            // A later doubt may affect other leases.
+            if !gate.refuses_renewals(now) {
+                (self.refused).retain(|_, until| matches!(until, Until::Time(_)));
+            }
         } else if self.filter.is_listening() {
             self.filter.stop(ctx);
             (self.last, self.refused) = Default::default();

@@ -328,7 +328,8 @@ on_servers! {
     fn pause_behind_a_fence_is_not_advised_away_and_lets_a_script_renew(flavour) needs(replicaof, plaintext) {
         let Site { sentinels: _sentinels, primary, replicas: [replica] } = site(flavour, &[]);
         assert!(primary.server.call("LOCK.ACQUIRE short a 60000").as_int() > 0);
-        replica.server.kill();
+        let _network = replica.network;
+        let replica = replica.server.kill();
         primary.network.cut_off_from_all_but(&[]);
         let server = primary.server.kill().start();
         assert!(!advises_quiet_end(&server));
@@ -336,6 +337,13 @@ on_servers! {
         assert_eq!(server.call(heartbeat).error_code(), Some("NOREPLICAS"));
         primary.network.heal();
         eventually("the fence to end", || server.call("LOCK.RENEW held a 60000") == 1);
+        assert_eq!(server.call(heartbeat), 1);
+
+        let replica = replica.start();
+        wait_until("the replica", || field(&server, "slave0").contains("online"));
+        wait_for_hellos(&server);
+        replica.kill();
+        eventually("its loss", || server.call("LOCK.RENEW held a 600000").error_code().is_some());
         assert_eq!(server.call(heartbeat), 1);
         assert!(is_paused(&server));
     }
