@@ -252,3 +252,14 @@ fn paused_primary_sends_acquirers_away_once_it_knows_its_successor() {
         Err(Refusal::Fenced(FenceCause::Successor))
     );
 }
+
+#[test]
+fn operators_word_leaves_a_primary_its_live_sentinels() {
+    let mut gate = gate(DEFAULTS);
+    gates::lose_replica(&mut gate, at(0));
+    gate.on_operators_word(MonotonicMillis(0));
+    for ms in (100..6_000).step_by(100) {
+        gate.update(&WithReplicas(0), at(ms));
+    }
+    assert_eq!(gate.doubt(), Some(Doubt::Fenced(FenceCause::Silence)));
+}

@@ -128,8 +128,9 @@ impl Fence {
             self.sentinels.adopt_epoch();
             self.enter(State::Open);
         }
-        // Sentinels that have just been stopped are still heard, and their silence would raise the fence again.
-        if !self.has_all_replicas() {
+        // This server may have been taken out of a shard whose Sentinels have just stopped, and are still heard. Any
+        // other must go on counting them, since they could promote a replica before their next hello.
+        if self.was_promoted() && self.replicas.connected == 0 {
             self.sentinels.hearing = Hearing::default();
         }
         let peak = |count| Peak { count, at };
