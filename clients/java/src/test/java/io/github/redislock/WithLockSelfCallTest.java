@@ -308,7 +308,9 @@ class WithLockSelfCallTest {
             step();
         }
 
-        protected void step() {}
+        protected void step() {
+            // A plan without a shop has nothing to do.
+        }
     }
 
     @Correct
@@ -327,10 +329,11 @@ class WithLockSelfCallTest {
             till.ring();
         }
 
-        public void rehearse() {
+        public void rehearseTwice() {
             new Plan() {
                 @Override
                 public void run() {
+                    super.run();
                     super.run();
                 }
             }.run();
