@@ -1,6 +1,5 @@
 //! Fuzzes the parsers of stored locks: strings, hashes and sorted sets. Any client can write arbitrary data to these.
 
-use lock::token::Token;
 use lock::lease::Deadline;
 use lock::record::{MAX_HOLDS, Owner, Record, RequestId};
 use lock::rules::{
@@ -8,6 +7,7 @@ use lock::rules::{
     release, renew,
 };
 use lock::share;
+use lock::token::Token;
 use lock::{lease::Ttl, time::UnixMicros};
 
 /// Parses `data` in turn as a string value, a hash entry, a sorted set member and a score.
