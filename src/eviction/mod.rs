@@ -2,12 +2,11 @@
 //! LFU, and warns of it.
 
 mod held_keys;
+mod sweep;
 
 pub(crate) use held_keys::HeldKeys;
 
-use crate::clock::{monotonic_clock, wall_clock};
-use crate::journal::Journal;
-use crate::keys::ServerKeyspace;
+use crate::clock::monotonic_clock;
 use lock::time::MonotonicMillis;
 use module_api::Context;
 use std::cell::RefCell;
@@ -58,24 +57,6 @@ impl EvictionMonitor {
     /// Where grants must be noted, if anywhere.
     pub(crate) fn held_keys(&self) -> Option<Rc<RefCell<HeldKeys>>> {
         self.evicts_by_use.then(|| Rc::clone(&self.held_keys))
-    }
-
-    /// Whether the timer must [`sweep`](Self::sweep), since the cron would not keep up.
-    pub(crate) fn is_sweep_due(&self) -> bool {
-        self.evicts_by_use && self.held_keys.borrow().is_sweep_due()
-    }
-
-    /// Marks some held keys as just used. After a change of policy it forgets them instead, also in bounded steps.
-    pub(crate) fn sweep(&self, ctx: Context<'_>, journal: &Journal, is_cron: bool) {
-        if self.is_sweep_due() || is_cron && !self.held_keys.borrow().is_empty() {
-            let (mut keys, now) = (
-                ServerKeyspace::read_only(ctx, journal, self),
-                wall_clock().as_millis(),
-            );
-            (self.held_keys.borrow_mut()).sweep(is_cron, |lock| {
-                self.evicts_by_use && keys.mark_hot_if_held(lock, now)
-            });
-        }
     }
 
     /// Logs the number of evicted locks, at most once per `LOG_EVERY_MS`.
