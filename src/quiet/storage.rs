@@ -119,12 +119,15 @@ impl Locks {
 
     /// The journal has the locks only on a primary whose AOF does not have them all anyway.
     fn journal_contents(&self, ctx: Context<'_>) -> Contents {
-        // An AOF that has just become durable does not have the earlier locks yet.
-        let is_still_needed = self.journal.has_more_than_aof()
-            || self.journal.running().is_some() && self.quiet.locks_marker.is_on_disk();
+        // An AOF that has just become durable does not have the earlier locks yet. A server's first AOF has no marker.
+        let is_still_needed = || {
+            self.journal.has_more_than_aof()
+                || self.journal.running().is_some()
+                    && (self.quiet.locks_marker.is_on_disk() || aof_may_be_outdated(ctx))
+        };
         if ctx.is_replica() {
             Contents::HeaderOnReplica
-        } else if self.quiet.aof_sync.is_durable() && !is_still_needed {
+        } else if self.quiet.aof_sync.is_durable() && !is_still_needed() {
             Contents::HeaderBesideAof
         } else {
             Contents::Locks

@@ -210,6 +210,20 @@ on_every_server! {
         assert!(is_in_file(&server, "unsynced"));
     }
 
+    fn journal_keeps_the_locks_until_a_new_trusted_aof_has_them(flavour) needs(own_config) {
+        let server = build(flavour).trusted_aof().config("appendonly", "no").config("aof-use-rdb-preamble", "yes").config("rdb-key-save-delay", "60000000").start();
+        hold(&server, "earlier");
+        // Only the second time is there an AOF's folder, and a marker in it.
+        for _ in 0..2 {
+            for is_on in ["yes", "no"] {
+                assert_eq!(server.call(("CONFIG", "SET", "appendonly", is_on)), "OK");
+                assert!(is_in_file(&server, "earlier"));
+            }
+        }
+        assert_eq!(server.call("CONFIG SET rdb-key-save-delay 0 appendonly yes"), "OK");
+        assert_keeps_none(&server, TRUSTED_AOF, "the append-only file has every lock");
+    }
+
     fn votes_of_a_quorum_are_not_in_the_journal(flavour) needs(own_config) {
         let quorum = Quorum::start_all([build(flavour)]);
         let node = &quorum[0];
