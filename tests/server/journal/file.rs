@@ -133,6 +133,15 @@ on_every_server! {
         assert_keeps_none(&server, OFF, "lock.journal is no");
     }
 
+    fn start_with_the_journal_off_leaves_a_file_that_another_process_has_locked(flavour) needs(own_config) {
+        let server = build(flavour).start();
+        hold(&server, "theirs");
+        let (port, path, stopped) = (server.port(), journal_of(&server), server.kill());
+        let _other_servers_lock = lock_file(&path);
+        let server = build(flavour).config("lock.journal", "no").dir_of(stopped).start_on([port]);
+        assert!(is_in_file(&server, "theirs"));
+    }
+
     fn unloading_the_module_deletes_the_file(flavour) needs(own_config) {
         let server = build(flavour).without_coordinator().start();
         hold(&server, "k");
@@ -175,6 +184,15 @@ on_every_server! {
         }
     }
 
+    fn start_as_a_replica_keeps_the_locks_of_a_file_that_asks_for_no_pause(flavour) needs(own_config, replicaof) {
+        let server = build(flavour).start();
+        let (token, port) = (hold(&server, "k"), server.port());
+        let words = ["server.conf", "--replicaof", "127.0.0.1", &free_port().to_string()];
+        let server = build(flavour).command_line(&words).dir_of(server.kill()).start_on([port]);
+        assert_eq!(server.call("REPLICAOF NO ONE"), "OK");
+        assert!(renews(&server, "k", "alice", token));
+    }
+
     fn first_sync_of_a_replica_drops_the_locks_of_its_previous_run(flavour) needs(own_config, replicaof) {
         let [server, successor] = [(); 2].map(|()| build(flavour).start());
         hold(&server, "stale");
@@ -195,6 +213,16 @@ on_every_server! {
         assert_eq!(server.call("EXISTS before"), 1);
         assert_eq!(server.call("LOCK.QUIET END"), "OK");
         reports_failure_and_heals(server, "another running server uses it", || drop(dead_hosts_lock), &[("before", token)]);
+    }
+
+    fn first_grant_leaves_a_file_that_another_process_has_locked(flavour) needs(own_config) {
+        let server = build(flavour).start();
+        fs::write(journal_of(&server), "theirs").unwrap();
+        let other_servers_lock = lock_file(&journal_of(&server));
+        hold(&server, "before");
+        assert_eq!(journal_field(&server, "state"), FAILING);
+        assert!(is_in_file(&server, "theirs"));
+        reports_failure_and_heals(server, "another running server uses it", || drop(other_servers_lock), &[]);
     }
 
     fn server_with_a_trusted_aof_keeps_no_journal_and_does_not_pause(flavour) needs(own_config) {

@@ -6,6 +6,8 @@ mod random_crashes;
 mod restoring;
 mod scripts;
 mod snapshots;
+#[cfg(target_os = "linux")]
+mod writer;
 
 use std::fs;
 use std::path::PathBuf;

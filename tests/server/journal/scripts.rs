@@ -1,6 +1,6 @@
 //! Scripts that write and then lock, while new locks are paused.
 
-use testkit::{Flavour, Server, on_every_server};
+use testkit::{Flavour, Server, ToWords, deadline, on_every_server, wait_at_most};
 
 use super::{SHORT, build, crash};
 
@@ -36,6 +36,24 @@ on_every_server! {
             assert_eq!(server.call("LOCK.QUIET END"), "OK");
             assert_eq!(server.call((command, script, 1, "jobs")), "1");
         }
+    }
+
+    /// The pipeline keeps the cron out.
+    fn script_is_refused_before_the_cron_notices_the_pause_and_only_for_its_own_wait(flavour) needs(own_config, replicaof) {
+        let server = build(flavour).config("lock.failover-quiet", "1000").start();
+        assert_eq!(server.call("RPUSH jobs 0 1 2 3 4 5 6 7 8 9"), 10);
+        let promote = || ["REPLICAOF 127.0.0.1 1", "REPLICAOF NO ONE"].map(ToWords::to_words).to_vec();
+        let script = ("EVAL", POP_AND_LOCK, 1, "jobs");
+        let lengthen_pause = [vec!["CONFIG SET lock.failover-quiet 60000".to_words()], promote()].concat();
+        server.raw().pipeline([promote(), vec![script.to_words(); 5], lengthen_pause].concat());
+        let left = server.call("LLEN jobs").as_int();
+        // The first call comes before the module tracks scripts.
+        assert!(left >= 8, "{left}");
+        let run_again = || {
+            assert_eq!(server.call(script).error_code(), Some("QUIET"));
+            (server.call("LLEN jobs").as_int() < left).then_some(())
+        };
+        wait_at_most(3 * deadline(), run_again).expect("the script to run again");
     }
 
     fn script_that_catches_the_error_or_had_not_written_still_runs_in_a_pause(flavour) needs(own_config) {

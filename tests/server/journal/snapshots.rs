@@ -1,8 +1,8 @@
 //! A snapshot has locks that were released since, and lacks writes that were made under its locks.
 
 use testkit::guarding::guard;
-use testkit::waiters::{LONG, waiter};
-use testkit::{Server, on_every_server, wait_until};
+use testkit::waiters::{LONG, unload, waiter};
+use testkit::{Server, module_path, on_every_server, unix_millis, wait_until};
 
 use super::{SHORT, build, crash, hold, is_in_file, journal_field, renews};
 
@@ -60,6 +60,53 @@ on_every_server! {
         assert!(is_in_file(&server, "finished"));
         assert_eq!(journal_field(&server, "holds"), 0);
         wait_until("the tombstone to go", || server.call("SAVE") == "OK" && !is_in_file(&server, "finished"));
+    }
+
+    fn tombstone_outlasts_the_sweep_until_a_background_save_has_ended(flavour) needs(own_config) {
+        let server = build(flavour).start();
+        hold(&server, "finished");
+        let server = save(server);
+        assert_eq!(server.call("LOCK.RELEASE finished alice"), 1);
+        hold(&server, "deleted");
+        assert_eq!(server.call("DEL deleted"), 1);
+        wait_until("a sweep", || !is_in_file(&server, "deleted"));
+        assert!(is_in_file(&server, "finished"));
+
+        // Two saves within one second look like one.
+        wait_until("the next second", || unix_millis() / 1_000 > server.call("LASTSAVE").as_int());
+        let server = save_in_background(server);
+        wait_until("the tombstone to go", || !is_in_file(&server, "finished"));
+    }
+
+    fn released_lock_does_not_come_back_from_the_snapshot_of_a_full_sync(flavour) needs(own_config, replicaof) {
+        let [primary, server] = [(); 2].map(|()| build(flavour).config("repl-diskless-load", "disabled").start());
+        hold(&primary, "k");
+        assert_eq!(server.call(("REPLICAOF", "127.0.0.1", primary.port())), "OK");
+        wait_until("the link", || server.is_linked());
+        assert!(server.dir().join("dump.rdb").exists());
+        assert_eq!(server.call("REPLICAOF NO ONE"), "OK");
+        assert_eq!(server.call("LOCK.RELEASE k alice"), 1);
+        let server = crash(server);
+        wait_until("the tombstone to free the lock", || server.call("EXISTS k") == 0);
+    }
+
+    fn released_lock_does_not_come_back_from_a_snapshot_that_is_older_than_the_module(flavour) needs(own_config) {
+        let server = build(flavour).without_coordinator().start();
+        hold(&server, "k");
+        let server = save(server);
+        unload(&server);
+        assert_eq!(server.call(("MODULE", "LOAD", module_path().to_str().unwrap())), "OK");
+        assert_eq!(server.call("LOCK.RELEASE k alice"), 1);
+        let server = crash(server);
+        wait_until("the tombstone to free the lock", || server.call("EXISTS k") == 0);
+    }
+
+    fn server_with_an_aof_writes_no_tombstone(flavour) needs(own_config) {
+        let server = build(flavour).config("appendonly", "yes").start();
+        hold(&server, "finished");
+        let server = save(server);
+        assert_eq!(server.call("LOCK.RELEASE finished alice"), 1);
+        assert!(!is_in_file(&server, "finished"));
     }
 
     fn tombstone_does_not_free_a_lock_that_was_put_back_and_renewed(flavour) needs(own_config) {
