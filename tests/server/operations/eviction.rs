@@ -1,7 +1,7 @@
 //! Held locks on a server that is also a cache.
 
 use testkit::waiters::LONG;
-use testkit::{Server, on_every_server, wait_until};
+use testkit::{Flavour, Server, ServerBuilder, on_every_server, wait_until};
 
 const KINDS: [(&str, &str); 4] = [
     ("exclusive", "LOCK.ACQUIRE exclusive OWNER TTL"),
@@ -13,6 +13,11 @@ const KINDS: [(&str, &str); 4] = [
 fn request(line: &str, owner: &str) -> String {
     line.replace("OWNER", owner)
         .replace("TTL", &LONG.to_string())
+}
+
+fn cache(flavour: Flavour, policy: &str) -> ServerBuilder {
+    let builder = Server::build(flavour).config("maxmemory", "1gb");
+    builder.config("maxmemory-policy", policy)
 }
 
 /// Whether the policy would evict `cold`, which nobody has used since before the grant, long before `key`.
@@ -59,6 +64,49 @@ on_every_server! {
         assert_eq!(server.call(("LOCK.RENEW", "cold", "alice", LONG)), 1);
         assert_eq!(server.call("SET cold data"), "OK");
         wait_until("the lock to be hot", || is_hot(&server, "allkeys-lru", "held"));
+    }
+
+    /// The transaction keeps the sweep out.
+    fn grant_renewal_and_restore_each_mark_a_key_at_once(flavour) needs(own_config) {
+        let assert_marks = |server: &Server, command: &str, key: &str| {
+            let commands = ["CONFIG SET min-replicas-to-write 0", "MULTI", &request(command, "alice"), &format!("OBJECT FREQ {key}"), "EXEC"];
+            let replies = server.raw().pipeline(commands);
+            assert!(replies[4].items()[1].as_int() > 250, "{command}: {replies:?}");
+        };
+        let build = || cache(flavour, "allkeys-lfu").without_follower();
+        let server = build().start();
+        for (key, line) in KINDS {
+            assert_marks(&server, line, key);
+        }
+        // The restore waits for `min-replicas-to-write`, and so runs in the transaction.
+        let port = server.port();
+        let server = build().config("min-replicas-to-write", "1").dir_of(server.kill()).start_on([port]);
+        assert_marks(&server, "LOCK.RELEASE other OWNER", "exclusive");
+        // A copy is as unknown to the module as a lock that came with the data.
+        assert_eq!(server.call("COPY exclusive copy"), 1);
+        assert_marks(&server, "LOCK.RENEW copy OWNER TTL", "copy");
+    }
+
+    /// With `hz 1`, the cron alone would sweep once a second.
+    fn names_of_deleted_locks_do_not_pile_up(flavour) needs(own_config) {
+        let server = cache(flavour, "allkeys-lru").without_follower().config("lock.journal", "no").config("hz", "1").config("dynamic-hz", "no").start();
+        let before = server.info_number("memory", "used_memory");
+        // Each call leaves 3 MB of names.
+        let script = "for n = 1, 300 do local key = ARGV[1] .. string.rep('k', 10000) .. n \
+            redis.call('LOCK.ACQUIRE', key, 'alice', 60000) redis.call('DEL', key) end";
+        for call in 0..10 {
+            assert!(server.call(("EVAL", script, 0, call)).is_nil());
+            let used = server.info_number("memory", "used_memory");
+            assert!(used < before + 8_000_000, "{used} bytes, from {before}");
+        }
+    }
+
+    fn warning_asks_for_noeviction_only_if_the_policy_ignores_use(flavour) needs(own_config) {
+        for (policy, remedy) in [("allkeys-lru", "other keys go first"), ("allkeys-random", "set it to noeviction")] {
+            let log = cache(flavour, policy).start().log();
+            assert!(log.contains(&format!("can evict locks that are still held; {remedy}")), "{log}");
+            assert_eq!(log.contains("set it to noeviction"), policy == "allkeys-random", "{log}");
+        }
     }
 
     fn server_that_cannot_evict_marks_no_key(flavour) needs(own_config) {
