@@ -269,6 +269,18 @@ on_servers! {
         assert!(text.contains("from forged ones"), "{text}");
     }
 
+    fn the_stop_hook_hands_over_without_the_acl_command(flavour) needs(replicaof, own_config) {
+        let build = || Server::build(flavour).without_follower().config("rename-command ACL", "");
+        let old = build().start();
+        let replica = build().replica_of(&old).start();
+        let _sentinels = Sentinels::watch(flavour, old.port(), &[replica.port()]);
+        let token = old.call("LOCK.ACQUIRE k alice 600000").as_int();
+
+        redis_lock(&old, &format!("failover --before-stop --url {}", cli::url(&old))).succeeds();
+        assert_eq!(replica.raw().call("ROLE").items()[0], "master");
+        assert_eq!(replica.raw().call(("LOCK.RENEW", "k", "alice", 600_000, "TOKEN", token)), 1);
+    }
+
     fn the_stop_hook_finds_a_sentinel_behind_nat_and_host_names(flavour) needs(replicaof, own_config) {
         let build = || {
             Server::build(flavour)

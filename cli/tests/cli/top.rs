@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::support::{EVIL, EVIL_SHOWN, Terminal, has_line};
 use testkit::cli::{command, url};
-use testkit::{Raw, Reply, Server, on_every_server, on_servers};
+use testkit::{Raw, Reply, Server, on_every_server, on_servers, wait_until};
 #[cfg(target_os = "linux")]
 use testkit::{certify, free_port, path};
 
@@ -270,6 +270,16 @@ on_every_server! {
         assert_eq!(server.call("LOCK.QUIET END"), "OK");
         let text = printed(&server, &["--once"]);
         assert!(!text.contains("quiet"), "{text}");
+    }
+
+    fn top_shows_no_time_for_the_quiet_of_a_fenced_server(flavour) needs(replicaof, own_config) {
+        let build = || Server::build(flavour).without_follower();
+        let primary = build().start();
+        let replica = build().replica_of(&primary).start();
+        wait_until("the journal to note the replica", || primary.info_number("lock", "lock_journal_bytes") > 0);
+        drop(replica);
+        let text = printed(&primary.restart(), &["--once"]);
+        assert!(has_line(&text, &["  quiet  held 0 "]) && text.contains("it has restarted"), "{text}");
     }
 
     /// A password on the command line is rejected, and commands that the ACL denies are reported.
