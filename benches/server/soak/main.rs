@@ -37,6 +37,8 @@ fn start(flavour: Flavour) -> Server {
         .config("maxclients", "15000")
         .config("slowlog-log-slower-than", "-1")
         .config("latency-tracking", "no")
+        // Below its limit, the cache of request ids follows the rate of the last 30 seconds, which varies.
+        .config("lock.max-request-memory", "65536")
         .start()
 }
 
