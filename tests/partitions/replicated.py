@@ -9,7 +9,7 @@ import contextlib
 from hosted import DURABLE, PASSWORD, PORT, Hosted, HostedSentinel
 from network import Network
 
-from testkit import wait_until
+from testkit import flavours, wait_until
 
 DOWN_AFTER_MS = 5000
 
@@ -110,7 +110,7 @@ class Sharded(Replicated):
     def _set_up(self, servers, watchers, options):
         options = {
             **options,
-            "cluster-enabled": "yes",
+            **flavours.cluster_settings(flavours.DEFAULT),
             "cluster-allow-replica-migration": "no",
             "cluster-node-timeout": DOWN_AFTER_MS,
         }

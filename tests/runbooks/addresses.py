@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 from support import deployed, is_primary, redis_lock
 
-from testkit import Proxy, free_port, wait_until
+from testkit import Proxy, flavours, free_port, wait_until
 from testkit.cluster import node_id
 from testkit.deployments import DURABLE, Deployment, Sharded, Single
 from testkit.tls import make_certificates
@@ -119,7 +119,7 @@ class ClusterWithBoth(Announced):
     """Only the cluster announces the public addresses, as its clients need no more."""
 
     def add_node(self, needs_replicas):
-        lines = ["cluster-enabled yes", "cluster-allow-replica-migration no"]
+        lines = [*flavours.cluster_lines(self.flavour), "cluster-allow-replica-migration no"]
         lines += ["cluster-node-timeout 30000"]
         if self.has_names:
             lines += ["tls-cluster yes", "cluster-announce-hostname localhost"]

@@ -17,7 +17,8 @@ class Cluster:
     def __init__(self, home: Path, *settings: object, flavour: str | None = None) -> None:
         self.home = home
         self.flavour = flavour or flavours.newest("valkey")
-        self.settings = ("--cluster-enabled", "yes", "--cluster-node-timeout", 5000, *settings)
+        as_node = flavours.cluster_options(self.flavour)
+        self.settings = (*as_node, "--cluster-node-timeout", 5000, *settings)
         self.nodes: list[Server] = []
         home.mkdir()
         try:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from . import flavours
 from .access import documented_rules
 from .client import info
 from .paths import MODULE
@@ -243,7 +244,7 @@ class Sharded(Replicated):
     def start_node(self, needs_replicas: bool = True) -> Installed:
         """An empty node that knows no other."""
         return self._start_protected(
-            "cluster-enabled yes",
+            *flavours.cluster_lines(self.flavour),
             "cluster-allow-replica-migration no",
             f"cluster-node-timeout {self.timeout_s * 1000}",
             *self.lines,

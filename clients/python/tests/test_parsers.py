@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from redis_lock_client import AsyncLock, Lock
-from testkit import TIMEOUT_S, Sentinel, Server, temporary, wait_until
+from testkit import TIMEOUT_S, Sentinel, Server, flavours, temporary, wait_until
 
 HOST = "127.0.0.1"
 
@@ -54,7 +54,8 @@ def sentinel() -> Iterator[Sentinel]:
 
 @pytest.fixture(scope="module")
 def cluster_node() -> Iterator[Server]:
-    with temporary(Server, "--cluster-enabled", "yes", "--cluster-announce-ip", HOST) as node:
+    as_node = flavours.cluster_options(flavours.DEFAULT)
+    with temporary(Server, *as_node, "--cluster-announce-ip", HOST) as node:
         node.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
         wait_until("the cluster is up", lambda: b"cluster_state:ok" in node.call("CLUSTER", "INFO"))
         yield node

@@ -248,6 +248,11 @@ impl ServerBuilder {
         } else {
             Role::Primary
         };
+        // Redis 8.12 starts no node whose cluster bus lacks TLS, unless it is told that only trusted hosts reach the bus.
+        let is_node = matches!(role, Role::Cluster) || has("cluster-enabled");
+        if is_node && self.flavour.at_least("redis-8.12") {
+            lines.push("cluster-bus-port-protected-mode no".to_owned());
+        }
         lines.push(String::new());
         fs::write(dir.path().join("server.conf"), lines.join("\n")).expect("a configuration file");
         let home = Home {

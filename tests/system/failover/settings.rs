@@ -9,7 +9,7 @@ use testkit::{Server, on_servers, root};
 
 const PAGE: &str = "docs/contributing/test-deployments.md";
 
-const RIGS: [&str; 10] = [
+const RIGS: [&str; 11] = [
     "crates/testkit/src/builder.rs",
     "crates/testkit/src/cluster.rs",
     "crates/testkit/src/sentinel.rs",
@@ -18,6 +18,7 @@ const RIGS: [&str; 10] = [
     "tests/system/faults",
     "tools/testkit/cluster.py",
     "tools/testkit/deployments.py",
+    "tools/testkit/flavours.py",
     "tools/testkit/sentinel.py",
     "tools/testkit/server.py",
 ];

@@ -134,7 +134,7 @@ test("the ESM and the CommonJS build act as one package", async (t) => {
 });
 
 test("slots are those of the server", async (t) => {
-  const node = await Server.start("--cluster-enabled", "yes");
+  const node = await Server.startClusterNode();
   const client = new Redis(node.port);
   t.after(() => {
     client.disconnect();

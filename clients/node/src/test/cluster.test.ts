@@ -13,7 +13,7 @@ const nodes: Redis[] = [];
 
 before(async () => {
   for (const [first, last] of [[0, 8191] as const, [8192, 16383] as const]) {
-    const server = await Server.start("--cluster-enabled", "yes");
+    const server = await Server.startClusterNode();
     const node = new Redis(server.port);
     servers.push(server);
     nodes.push(node);

@@ -1,4 +1,4 @@
-import { type ChildProcess, spawn } from "node:child_process";
+import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -41,6 +41,15 @@ export class Server {
       });
     });
     return new Server(port, folder, process, closed);
+  }
+
+  static startClusterNode(): Promise<Server> {
+    const banner = execFileSync(SERVER, ["--version"], { encoding: "utf8" });
+    const [, major = 0, minor = 0] = /^Redis server v=(\d+)\.(\d+)/.exec(banner)?.map(Number) ?? [];
+    // Redis 8.12 starts no node whose cluster bus lacks TLS, unless it is told to.
+    const isStrict = major > 8 || (major === 8 && minor >= 12);
+    const waiver = isStrict ? ["--cluster-bus-port-protected-mode", "no"] : [];
+    return Server.start("--cluster-enabled", "yes", ...waiver);
   }
 
   async stop(): Promise<void> {

@@ -47,6 +47,19 @@ pub(crate) fn free_port() -> u16 {
         .expect("a free port")
 }
 
+fn program() -> PathBuf {
+    path("REDIS_LOCK_SERVERS", "../../.servers").join("default/server")
+}
+
+/// The major and minor version of the server. Empty for Valkey.
+fn redis_version() -> Vec<u32> {
+    let output = Command::new(program()).arg("--version").output();
+    let banner = String::from_utf8(output.expect("the server is there").stdout).expect("UTF-8");
+    let version = banner.strip_prefix("Redis server v=").unwrap_or_default();
+    let parts = version.split('.').map_while(|part| part.parse().ok());
+    parts.collect()
+}
+
 impl Server {
     pub(crate) fn start() -> Self {
         Self::with_module("")
@@ -59,8 +72,14 @@ impl Server {
 
     pub(crate) async fn cluster_with(settings: &str) -> Self {
         let bus = free_port();
+        // Redis 8.12 starts no node whose cluster bus lacks TLS, unless it is told to.
+        let waiver = if redis_version() >= vec![8, 12] {
+            "cluster-bus-port-protected-mode no"
+        } else {
+            ""
+        };
         let server = Self::with_module(&format!(
-            "cluster-enabled yes\ncluster-port {bus}\ncluster-announce-ip 127.0.0.1\n{settings}"
+            "cluster-enabled yes\ncluster-port {bus}\ncluster-announce-ip 127.0.0.1\n{waiver}\n{settings}"
         ));
         server.call::<()>(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
         let info = || server.call::<String>(&["CLUSTER", "INFO"]);
@@ -104,8 +123,7 @@ impl Server {
         fs::create_dir(&folder).expect("a new folder");
         let settings = format!("bind 127.0.0.1\nport {port}\n{settings}\n");
         fs::write(folder.join("server.conf"), settings).expect("a new file");
-        let program = path("REDIS_LOCK_SERVERS", "../../.servers").join("default/server");
-        let mut process = Command::new(program)
+        let mut process = Command::new(program())
             .arg("server.conf")
             .args(arguments)
             .current_dir(&folder)
