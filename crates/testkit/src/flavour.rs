@@ -124,6 +124,14 @@ impl Flavour {
         self.at_least("valkey-8.1") && !self.at_least("valkey-9.1.2")
     }
 
+    /// Whether a module can block a client that has subscribed to a channel with RESP3.
+    pub fn blocks_subscribers(self) -> bool {
+        self.is_redis()
+            || self.at_least("valkey-9.1.4")
+            || (self.is("valkey-9.0") && self.at_least("valkey-9.0.8"))
+            || (self.is("valkey-8.1") && self.at_least("valkey-8.1.12"))
+    }
+
     /// Whether this server's I/O threads can send a reply before its write is in the AOF, despite `appendfsync always`.
     pub fn io_threads_reply_before_sync(self) -> bool {
         self.at_least("redis-8.2") || self.at_least("valkey-9.1")

@@ -46,13 +46,13 @@ fn blames_subscription(reply: &Reply) -> bool {
 }
 
 on_every_server! {
-    fn subscribed_client_can_block_on_redis_and_is_refused_on_valkey(flavour) {
+    fn subscribed_client_blocks_or_is_refused_with_one_reply(flavour) {
         let server = Server::start(flavour);
         take(&server);
         for mut client in subscribers(&server) {
             for request in WAITS {
                 let reply = only_reply(&mut client, request);
-                assert!(if flavour.is_redis() { reply.is_nil() } else { blames_subscription(&reply) }, "{reply:?}");
+                assert!(if flavour.blocks_subscribers() { reply.is_nil() } else { blames_subscription(&reply) }, "{reply:?}");
             }
         }
         assert_eq!(server.call("EXISTS {k}free"), 0);
@@ -75,16 +75,16 @@ on_every_server! {
         assert!(only_reply(&mut client, "LOCK.ACQUIRE k c 1000 BLOCK 20").is_nil());
     }
 
-    fn quorum_commands_from_subscribed_client_run_on_redis_and_fail_on_valkey(flavour) {
+    fn quorum_commands_from_subscribed_client_run_only_where_it_can_block(flavour) {
         let quorum = Quorum::start(flavour, 1);
         let token = quorum_locking::take(&quorum[0], "a");
         for mut client in subscribers(&quorum[0]) {
             for request in OF_COORDINATOR {
                 let reply = only_reply(&mut client, request);
-                assert_eq!(blames_subscription(&reply), !flavour.is_redis(), "{request}: {reply:?}");
+                assert_eq!(blames_subscription(&reply), !flavour.blocks_subscribers(), "{request}: {reply:?}");
             }
         }
-        if !flavour.is_redis() {
+        if !flavour.blocks_subscribers() {
             wait_held(&quorum, "a", token);
             assert_eq!(quorum[0].call("EXISTS {k}free"), 0);
             assert_eq!(quorum[0].call("LOCK.QRELEASE k a"), 1);
