@@ -58,7 +58,9 @@ fn fail_over(servers: &[Server], options: &str) -> Command {
 /// Returns the port in the `replicaof` line of the server's configuration file.
 fn saved_primary(server: &Server) -> Option<u16> {
     let file = fs::read_to_string(server.dir().join("server.conf")).unwrap();
-    file.lines()
+    // Valkey 9.2 quotes the host.
+    file.replace("\"127.0.0.1\"", "127.0.0.1")
+        .lines()
         .find_map(|line| line.strip_prefix("replicaof 127.0.0.1 ")?.parse().ok())
 }
 
