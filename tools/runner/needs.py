@@ -35,8 +35,15 @@ FEATURES = {
     "runtime_io_threads": ("valkey-9.0",),
     "vector_sets": ("redis-8.0",),
 }
+# The needs that newer versions no longer meet, with the first such release of each product.
+FORMER_FEATURES = {
+    # A node starts from a nodes.conf that lists two nodes as each other's replica. Redis 8.12 can
+    # hang there, but also ignores the stale message that makes older versions save such a file.
+    "saved_cycle": ("redis-8.12",),
+}
 NEEDS = {need for _, unmet in MODES.values() for need in unmet}
-NEEDS |= {"tls", "debug_build", "last_release", "no_indexer", "unsupported_server", *FEATURES}
+NEEDS |= {"tls", "debug_build", "last_release", "no_indexer", "unsupported_server"}
+NEEDS |= {*FEATURES, *FORMER_FEATURES}
 
 
 def active_modes(named: list[str]) -> frozenset[str]:
@@ -53,6 +60,7 @@ def unmet_needs(server: str | None, modes: frozenset[str]) -> set[str]:
     if server:
         program = program_of(server)
         unmet |= {need for need, since in FEATURES.items() if not is_at_least(program, since)}
+        unmet |= {need for need, since in FORMER_FEATURES.items() if is_at_least(program, since)}
         if "neighbour" in modes and "blocking_events" not in unmet:
             unmet.add("no_indexer")
         if not has_tls(server):

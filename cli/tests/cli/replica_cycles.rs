@@ -1,5 +1,5 @@
 //! A cluster node that lists two nodes as each other's replica, as after a failover (valkey#1015).
-//! `CLUSTER SHARDS` then never returns on Redis 7.2 to 8.8. On Redis 8.8, neither do `SCAN` and `DBSIZE`.
+//! `CLUSTER SHARDS` then never returns on Redis 7.2 to 8.10. Since Redis 8.8, neither do `SCAN` and `DBSIZE`.
 
 use crate::support::{
     Expect, Terminal, add_documented_user, login, redis_lock, redis_lock_at, urls,
@@ -103,7 +103,7 @@ fn times_asked_for_shards(server: &Server) -> Option<String> {
 }
 
 on_every_server! {
-    fn list_and_top_report_a_demoted_primary_instead_of_scanning_it(flavour) needs(own_config, endless_shards) {
+    fn list_and_top_report_a_demoted_primary_instead_of_scanning_it(flavour) needs(own_config, endless_shards, saved_cycle) {
         let primary = primary(flavour);
         let entry = replica_of(&primary);
         let demoted = demote_unnoticed(primary, &entry);
@@ -159,7 +159,7 @@ on_every_server! {
         assert!(!calls.contains_key("cmdstat_scan") && !calls.contains_key("cmdstat_dbsize"), "{calls:?}");
     }
 
-    fn cluster_shards_is_sent_to_a_peer_if_the_given_node_sees_a_replication_cycle(flavour) needs(own_config, endless_shards) {
+    fn cluster_shards_is_sent_to_a_peer_if_the_given_node_sees_a_replication_cycle(flavour) needs(own_config, endless_shards, saved_cycle) {
         let primary = primary(flavour);
         let replica = replica_with_cycle(&primary);
         for role in ["viewer", "operator", "maintainer"] {
@@ -178,7 +178,7 @@ on_every_server! {
         assert_eq!(times_asked_for_shards(&replica), None);
     }
 
-    fn show_skips_the_url_of_a_node_that_sees_a_replication_cycle(flavour) needs(own_config, endless_shards) {
+    fn show_skips_the_url_of_a_node_that_sees_a_replication_cycle(flavour) needs(own_config, endless_shards, saved_cycle) {
         let primary = primary(flavour);
         let replica = replica_with_cycle(&primary);
         // Pause the primary, so that the replica replies first.
@@ -197,7 +197,7 @@ on_every_server! {
         assert_eq!(primary.info("commandstats").contains_key("cmdstat_cluster|nodes"), can_freeze);
     }
 
-    fn list_and_doctor_exit_69_on_a_node_with_a_cycle_and_no_reachable_peer(flavour) needs(own_config, endless_shards) {
+    fn list_and_doctor_exit_69_on_a_node_with_a_cycle_and_no_reachable_peer(flavour) needs(own_config, endless_shards, saved_cycle) {
         let primary = primary(flavour);
         let replica = replica_with_cycle(&primary);
         let fails = || {
@@ -213,7 +213,7 @@ on_every_server! {
         assert_eq!([&replica, &stranger].map(times_asked_for_shards), [None, None]);
     }
 
-    fn cluster_shards_is_not_sent_to_a_peer_that_also_has_a_cycle(flavour) needs(own_config, endless_shards) {
+    fn cluster_shards_is_not_sent_to_a_peer_that_also_has_a_cycle(flavour) needs(own_config, endless_shards, saved_cycle) {
         let primary = primary(flavour);
         let replica = replica_with_cycle(&primary);
         assert_eq!(primary.call("CLUSTER SAVECONFIG"), "OK");
@@ -243,7 +243,7 @@ on_every_server! {
     }
 
     /// Follows "Just after a failover" in docs/operate/cluster.md.
-    fn node_that_sees_a_replication_cycle_recovers_after_a_kill_and_restart(flavour) needs(own_config, endless_shards) {
+    fn node_that_sees_a_replication_cycle_recovers_after_a_kill_and_restart(flavour) needs(own_config, endless_shards, saved_cycle) {
         let primary = primary(flavour);
         let replica = restart_with_cycle(replica_of(&primary), &primary, &bus_port(&primary));
         wait_until("the table is right", || replica.call("CLUSTER NODES").as_text().contains(" master "));
