@@ -55,8 +55,9 @@ fn offers(server: &Server, line: &str) -> bool {
         }
         ("call", rest) => {
             let (call, kind) = rest.split_once(": ").unwrap();
+            // Use a connection of its own, since the module closes one whose watched lock it renewed too late.
             matches!(
-                (kind, server.call(command_of(call))),
+                (kind, server.raw().call(command_of(call))),
                 ("int", Reply::Int(_)) | ("list", Reply::Array(_))
             )
         }
