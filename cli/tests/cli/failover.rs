@@ -340,6 +340,8 @@ on_servers! {
         let _sentinels = Sentinels::watch(flavour, old.port(), &[new.port()]);
         for server in [&old, &new] {
             assert_eq!(server.call("ACL SETUSER operator on >secret ~* &* +@all -lock.quiet"), "OK");
+            // Rule out Valkey's coordinated failover, which ends the pause by itself.
+            assert_eq!(server.call("ACL SETUSER default -client|pause"), "OK");
         }
         let fail_over = |options| {
             let mut command = redis_lock(&old, &format!("failover --timeout 20s {options}"));
