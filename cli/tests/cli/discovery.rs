@@ -147,10 +147,16 @@ on_servers! {
         assert!(text.contains("can promote no replica now"), "{text}");
         replicas[0].call("ACL SETUSER default +slaveof");
 
-        let closed = protected(flavour).config("rename-command CONFIG", "").replica_of(&primary).start();
-        add_documented_user(&closed, "operator");
+        let closed = ["CONFIG", "EXEC"].map(|name| {
+            let server = protected(flavour).config(&format!("rename-command {name}"), "").replica_of(&primary).start();
+            add_documented_user(&server, "operator");
+            (name, server)
+        });
         let text = doctor();
-        assert!(has_line(&text, &[&address(&closed), "Sentinel cannot promote this replica, unless"]), "{text}");
+        for (name, server) in &closed {
+            let warning = format!("{name} is disabled or renamed, so Sentinel cannot promote this replica, unless");
+            assert!(has_line(&text, &[&address(server), &warning]), "{text}");
+        }
         assert!(!text.contains("has promoted"), "{text}");
 
         // Keep the Sentinels from naming their connections. The doctor cannot tell whether the names are missing
