@@ -337,7 +337,8 @@ on_every_server! {
         assert_eq!(server.call(("EVAL", script, 0)), error);
 
         let log = server.log();
-        let new: Vec<&str> = log.lines().skip(lines).collect();
+        // Redis 8.12 also logs that it had to wait for a processor.
+        let new: Vec<&str> = log.lines().skip(lines).filter(|line| !line.contains(" off-CPU")).collect();
         assert_eq!(new.len(), 4, "{new:?}");
         for line in new {
             let (_, bug) = line.split_once("redis-lock: a bug, the command is given up: ").unwrap();
