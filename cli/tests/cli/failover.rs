@@ -58,7 +58,9 @@ fn fail_over(servers: &[Server], options: &str) -> Command {
 /// Returns the port in the `replicaof` line of the server's configuration file.
 fn saved_primary(server: &Server) -> Option<u16> {
     let file = fs::read_to_string(server.dir().join("server.conf")).unwrap();
-    file.lines()
+    // Valkey 9.2 quotes the host.
+    file.replace("\"127.0.0.1\"", "127.0.0.1")
+        .lines()
         .find_map(|line| line.strip_prefix("replicaof 127.0.0.1 ")?.parse().ok())
 }
 
@@ -338,6 +340,8 @@ on_servers! {
         let _sentinels = Sentinels::watch(flavour, old.port(), &[new.port()]);
         for server in [&old, &new] {
             assert_eq!(server.call("ACL SETUSER operator on >secret ~* &* +@all -lock.quiet"), "OK");
+            // Rule out Valkey's coordinated failover, which ends the pause by itself.
+            assert_eq!(server.call("ACL SETUSER default -client|pause"), "OK");
         }
         let fail_over = |options| {
             let mut command = redis_lock(&old, &format!("failover --timeout 20s {options}"));
