@@ -252,6 +252,21 @@ on_every_server! {
         assert_keeps_none(&server, TRUSTED_AOF, "the append-only file has every lock");
     }
 
+    /// Releases no longer reach the file then, which stays for its header.
+    fn locks_leave_the_file_as_soon_as_a_new_trusted_aof_has_them(flavour) needs(own_config, replicaof) {
+        let server = build(flavour).trusted_aof().config("appendonly", "no").start();
+        let _replica = build(flavour).replica_of(&server).start();
+        for _ in 0..3 {
+            hold(&server, "earlier");
+            assert!(is_in_file(&server, "earlier"));
+            assert_eq!(server.call("CONFIG SET appendonly yes"), "OK");
+            wait_until("the AOF", || journal_field(&server, "state") == TRUSTED_AOF);
+            assert!(!is_in_file(&server, "earlier"));
+            assert_eq!(server.call("LOCK.RELEASE earlier alice"), 1);
+            assert_eq!(server.call("CONFIG SET appendonly no"), "OK");
+        }
+    }
+
     fn votes_of_a_quorum_are_not_in_the_journal(flavour) needs(own_config) {
         let quorum = Quorum::start_all([build(flavour)]);
         let node = &quorum[0];
