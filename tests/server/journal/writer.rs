@@ -43,15 +43,16 @@ on_every_server! {
     /// The memory test would overwrite valgrind's own memory, and valgrind runs only the optimized build.
     fn writer_takes_no_turn_during_a_crash_reports_memory_test(flavour) needs(own_config, debug_build) {
         let clock = SetClock::new();
-        let server = build(flavour).clock(&clock).config("crash-memcheck-enabled", "yes").start();
+        let server = build(flavour).clock(&clock).config("crash-memcheck-enabled", "yes").config("jemalloc-bg-thread", "no").start();
         // This makes the memory test outlast a turn.
         assert!(server.call("SETRANGE ballast 50000000 x").as_int() > 0);
         assert!(server.call(("LOCK.ACQUIRE", "k", "alice", SHORT)).as_int() > 0);
         server.raw().send("DEBUG SEGFAULT");
-        let wait_for_line = |line| wait_at_most(PATIENCE, || server.log().contains(line).then_some(())).expect(line);
-        wait_for_line("FAST MEMORY TEST");
+        wait_at_most(PATIENCE, || server.log().contains("FAST MEMORY TEST").then_some(())).expect("the memory test");
         clock.set_ahead(61_000);
-        wait_for_line("BUG REPORT END");
+        // The report may end early: the kernel reads a thread's overwritten memory when it resumes that thread.
+        let has_ended = || fs::read_to_string(format!("/proc/{}/stat", server.pid())).unwrap().contains(") Z ");
+        wait_at_most(PATIENCE, || has_ended().then_some(())).expect("the server's end");
         assert_pauses_for(&server.wait_for_end().start(), SHORT);
     }
 }
