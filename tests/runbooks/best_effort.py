@@ -144,8 +144,8 @@ class Operator:
         return self.follow(server, " ".join(["doctor", *flags]) + "\n")
 
     def set_up(self):
-        template = guide.block(PAGE, "loadmodule")
-        runbook.followed.add(template)
+        (argument,) = re.findall("best-effort level, leave out `(.*?)`", guide.text("setup.md"))
+        template = guide.block("setup.md", "loadmodule").replace(f" {argument}", "")
         template = template.replace("/usr/lib/redis/modules", str(self.module.parent))
 
         def apply(server):
