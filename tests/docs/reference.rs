@@ -24,10 +24,20 @@ fn name_of(command: &str) -> &str {
     command.split(' ').next().unwrap()
 }
 
-/// The text of the list item `- label: text` in `section`.
-fn list_item<'a>(section: &'a str, label: &str) -> Option<&'a str> {
-    let start = format!("- {label}: ");
-    section.lines().find_map(|line| line.strip_prefix(&start))
+/// The cell in `column` of the command's row of the index, or the nearest one above it that is not "the same".
+fn index_cell<'a>(page: &'a str, name: &str, column: usize) -> Option<&'a str> {
+    let rows: Vec<_> = page
+        .lines()
+        .filter(|line| line.starts_with("| [LOCK."))
+        .collect();
+    let own = rows
+        .iter()
+        .position(|row| row.starts_with(&format!("| [{name}](#")))?;
+    rows[..=own]
+        .iter()
+        .rev()
+        .map(|row| row.split('|').nth(column).unwrap().trim())
+        .find(|cell| *cell != "the same")
 }
 
 on_every_server! {
@@ -50,8 +60,7 @@ on_every_server! {
 
             let docs = server.call(("COMMAND", "DOCS", name));
             let complexity = docs.items()[1].field("complexity").as_text().to_owned();
-            assert_eq!(list_item(section, "Complexity"), Some(complexity.as_str()), "{name}");
-            assert!(text.contains(&format!("\n| [{name}](#")), "no row for {name}");
+            assert_eq!(index_cell(&text, name, 3), Some(complexity.as_str()), "{name}");
 
             let info = server.call(("COMMAND", "INFO", name));
             let categories: Vec<String> = info.items()[0].items()[6]
@@ -64,7 +73,8 @@ on_every_server! {
             let own = if flavour.has_lock_category() { "" } else { " `@lock`" };
             if !categories.is_empty() {
                 let reported = categories.join(" ") + own;
-                assert_eq!(list_item(section, "ACL categories"), Some(reported.as_str()), "{name}");
+                let documented = index_cell(&text, name, 4).map(|cell| format!("{cell} `@lock`"));
+                assert_eq!(documented, Some(reported), "{name}");
             }
         }
     }
