@@ -62,10 +62,11 @@ export abstract class Acquisition<S extends Session> {
     this.session.addWaiter(this);
     try {
       let lease: Lease | undefined;
-      do {
-        lease = await this.obtain();
+      for (let now = this.startedAt; ; now = this.clock.now()) {
+        lease = await this.obtain(now);
         this.throwIfCancelled();
-      } while (!lease);
+        if (lease) break;
+      }
       this.token = lease.token;
       const { holdAtMost } = this.settings;
       if (holdAtMost) lease.term.maxHoldDeadline = this.clock.now() + holdAtMost;
@@ -92,7 +93,7 @@ export abstract class Acquisition<S extends Session> {
   }
 
   /** Tries to get a lease. If it resolves to undefined, `run` calls it again. */
-  protected abstract obtain(): Promise<Lease | undefined>;
+  protected abstract obtain(now: number): Promise<Lease | undefined>;
 
   /** Undoes this call's requests on the server. It may be called several times. */
   protected abstract giveUp(): Promise<void>;
@@ -169,6 +170,11 @@ export abstract class Acquisition<S extends Session> {
 
   /** Sends a request. Resolves to its reply, or to undefined if the request expires first. */
   protected async send(request: Request): Promise<Reply | undefined> {
+    return this.endSend(request, await this.beginSend(request));
+  }
+
+  /** The part of `send` before its `await`. A free lock calls both parts, to save a promise. */
+  protected beginSend(request: Request, now?: number): Promise<Reply | undefined> {
     this.throwIfCancelled();
     this.#request = request;
     // Report an outage only once per request. In a cluster, replies from other nodes mark the
@@ -176,10 +182,12 @@ export abstract class Acquisition<S extends Session> {
     request.onRetry = (error) => {
       if (request.attempts === FAILURES_OF_AN_OUTAGE) this.noteFailure(error, request.attempts);
     };
-    const pending = this.session.send(request);
-    const timer = this.clock.at(request.expires, () => request.cancel());
-    const reply = await pending;
-    timer.cancel();
+    void this.session.send(request, now);
+    request.waitUntil(this.clock, request.expires);
+    return request.reply;
+  }
+
+  protected endSend(request: Request, reply: Reply | undefined): Reply | undefined {
     this.#endRequest();
     this.throwIfCancelled();
     // The transport retries transient errors, so one arrives here only if the client was closed.

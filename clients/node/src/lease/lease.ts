@@ -3,7 +3,7 @@ import { codeOf, type Holder, MAX_BACKOFF, MIN_BACKOFF, type Reply } from "../pr
 import { Request } from "../transport/request.js";
 import type { Session } from "../transport/session.js";
 import { acquisitions, Hold, type HoldEvent, holds, reportGrant } from "./events.js";
-import { GONE, type Loss, RESTARTED, release } from "./release.js";
+import { GONE, type Loss, lossOf, RESTARTED, release, sendRelease } from "./release.js";
 import type { Term } from "./term.js";
 
 const AT_LIMIT = "its maximum hold set by holdAtMost is over";
@@ -47,8 +47,9 @@ export class Lease {
   /**
    * Returns whether the lock is held. If the lease has expired, it marks the lock as lost first.
    */
-  check(): boolean {
-    if (this.#state === "held" && this.session.clock.now() >= this.term.end) this.#expire();
+  check(now?: number): boolean {
+    if (this.#state !== "held") return false;
+    if ((now ?? this.session.clock.now()) >= this.term.end) this.#expire();
     return this.#state === "held";
   }
 
@@ -117,7 +118,8 @@ export class Lease {
   async release(timeout = Infinity): Promise<boolean> {
     if (this.#state === "exported") return true;
     const { session, holder, token, term } = this;
-    const wasHeld = this.check();
+    const askedAt = session.clock.now();
+    const wasHeld = this.check(askedAt);
     if (--this.#holds > 0) return wasHeld;
     if (!wasHeld) {
       // The server's lease may outlast the local one, so release it, but do not wait for the reply.
@@ -125,13 +127,18 @@ export class Lease {
       return false;
     }
     this.#stop("released");
-    const until = timeout < Infinity ? Math.min(term.end, session.clock.now() + timeout) : term.end;
-    if (this.#renewal && !holder.isQuorum && term.holdLeft(this.session.clock.now()) > 0) {
-      await this.session.clock.before(until, this.#renewal.reply);
-    }
+    const until = Math.min(term.end, askedAt + timeout);
     let loss: Loss | undefined;
     try {
-      loss = await release(session, holder, token, term, until);
+      if (term.holdLeft(askedAt) > 0) {
+        if (this.#renewal && !holder.isQuorum) {
+          await session.clock.before(until, this.#renewal.reply);
+        }
+        loss = await release(session, holder, token, term, until);
+      } else {
+        const request = sendRelease(session, holder, token, term, until, askedAt);
+        loss = lossOf(holder, request, await request.reply);
+      }
       if (loss && loss.reason !== GONE && until < term.end) {
         throw loss.cause ?? new TimeoutError(`timeout releasing ${this.#name}`);
       }

@@ -16,29 +16,7 @@ export interface Loss {
  * the lock was held to the end, and otherwise to the reason for its loss. It waits for the server
  * no longer than `until`.
  */
-export function release(
-  session: Session,
-  holder: Holder,
-  token: number,
-  term: Term,
-  until: number,
-): Promise<Loss | undefined> {
-  const now = session.clock.now();
-  if (term.holdLeft(now) > 0) return releaseWithinHold(session, holder, token, term, until);
-  // This inlines `clock.before`, which would add a promise to every release.
-  return new Promise((resolve, reject) => {
-    const request = newRelease(holder, token, term, until, now);
-    const end = (reply: Reply | undefined) => {
-      timer.cancel();
-      if (reply?.error) reject(reply.error);
-      else resolve(lossOf(holder, request, reply));
-    };
-    void session.send(request).then(end);
-    const timer = session.clock.at(until, end);
-  });
-}
-
-async function releaseWithinHold(
+export async function release(
   session: Session,
   holder: Holder,
   token: number,
@@ -76,14 +54,16 @@ async function releaseWithinHold(
     failures++;
     await clock.sleepUntil(Math.min(clock.now() + session.retryPause(failures), until));
   }
-  const request = newRelease(holder, token, term, until, clock.now());
-  const reply = await clock.before(until, session.send(request));
+  const request = sendRelease(session, holder, token, term, until, clock.now());
+  const reply = await request.reply;
   // A failed attempt may still have shortened the lease to the minimum hold, which is now over. So
   // after a failure, a missing lock is no loss.
   return failures > 0 && reply ? undefined : lossOf(holder, request, reply);
 }
 
-function newRelease(
+/** Frees a lock that is past its minimum hold. `lossOf` reads the reply, which comes by `until`. */
+export function sendRelease(
+  session: Session,
   holder: Holder,
   token: number,
   term: Term,
@@ -92,10 +72,16 @@ function newRelease(
 ): Request {
   const request = new Request(holder.release(token), "release", now + term.ttl);
   if (until > 0 && until < term.end) request.patience = until - now;
+  void session.send(request, now);
+  request.waitUntil(session.clock, until);
   return request;
 }
 
-function lossOf(holder: Holder, request: Request, reply: Reply | undefined): Loss | undefined {
+export function lossOf(
+  holder: Holder,
+  request: Request,
+  reply: Reply | undefined,
+): Loss | undefined {
   if (!reply) return { reason: "the lease expired during the release", cause: request.cause };
   if (reply.error) throw reply.error;
   // A quorum's nodes do not remember releases. If a retry finds no lock, an earlier attempt may

@@ -1,5 +1,6 @@
 import { TimeoutError } from "../protocol/errors.js";
 import type { Command, Reply } from "../protocol/protocol.js";
+import type { Clock, Timer } from "./clock.js";
 
 /**
  * Decides the order of queued requests. A withdrawal undoes an acquisition. It has the priority of
@@ -15,8 +16,8 @@ export type Retries = "repeated" | "single";
  */
 export class Request {
   /**
-   * Resolves to the reply, or to undefined if the request is cancelled or expires before an
-   * attempt.
+   * Resolves to the reply, or to undefined if the request is cancelled, expires before an attempt,
+   * or outlasts `waitUntil`.
    */
   readonly reply: Promise<Reply | undefined>;
   /** Set for a renewal: the length in milliseconds of the lease that is being renewed. */
@@ -37,6 +38,7 @@ export class Request {
   /** The last transient error other than a timeout. */
   cause: unknown;
   #resolve: ((reply: Reply | undefined) => void) | undefined;
+  #timer: Timer | undefined;
 
   constructor(
     readonly command: Command,
@@ -47,6 +49,14 @@ export class Request {
     this.reply = new Promise((resolve) => {
       this.#resolve = resolve;
     });
+  }
+
+  /**
+   * Resolves `reply` to undefined at `deadline`, while the request goes on. `clock.before` does the
+   * same for any promise, but needs two more of them.
+   */
+  waitUntil(clock: Clock, deadline: number): void {
+    if (this.#resolve) this.#timer = clock.at(deadline, this.#resolve);
   }
 
   isWanted(now: number): boolean {
@@ -60,11 +70,13 @@ export class Request {
   }
 
   finish(reply: Reply): void {
+    this.#timer?.cancel();
     (this.#resolve ?? this.onStrayReply)?.(reply);
     this.#resolve = undefined;
   }
 
   cancel(): void {
+    this.#timer?.cancel();
     this.#resolve?.(undefined);
     this.#resolve = undefined;
   }

@@ -40,8 +40,8 @@ export class ServerSession extends Session {
     return new Holder(this.adapter.keyPrefix, key, owner, ttl);
   }
 
-  send(request: Request): Promise<Reply | undefined> {
-    return this.#transport.send(request);
+  send(request: Request, now?: number): Promise<Reply | undefined> {
+    return this.#transport.send(request, now);
   }
 
   retryPause(failures: number, longest?: number): number {

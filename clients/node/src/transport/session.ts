@@ -46,7 +46,8 @@ export abstract class Session {
   }
 
   abstract holder(key: string, owner: string, ttl: number): Holder;
-  abstract send(request: Request): Promise<Reply | undefined>;
+  /** A caller that has just read the clock may pass the time, which saves another reading. */
+  abstract send(request: Request, now?: number): Promise<Reply | undefined>;
   abstract retryPause(failures: number, longest?: number): number;
   abstract isClientClosed(): boolean;
   /**

@@ -36,10 +36,10 @@ export class Transport {
     private readonly router: Router,
   ) {}
 
-  send(request: Request): Promise<Reply | undefined> {
+  send(request: Request, now?: number): Promise<Reply | undefined> {
     const lane = this.#laneOf(request);
     // If the lane has room, its queues are empty, so sending at once overtakes no other request.
-    if (lane.inFlight < IN_FLIGHT) this.#attempt(lane, request);
+    if (lane.inFlight < IN_FLIGHT) this.#attempt(lane, request, now);
     else (request.priority === "acquire" ? lane.ordinary : lane.urgent).push(request);
     return request.reply;
   }
@@ -69,9 +69,8 @@ export class Transport {
   /**
    * Sends one attempt. It uses callbacks, because each extra promise would slow down every lock.
    */
-  #attempt(lane: Lane, request: Request): void {
+  #attempt(lane: Lane, request: Request, sent = this.clock.now()): void {
     const { command, priority } = request;
-    const sent = this.clock.now();
     if (!request.isWanted(sent)) return;
     const isLast = priority === "withdrawal" && this.adapter.isClosed();
     const finish = (value: unknown) => request.finish({ sent, value });
