@@ -5,19 +5,18 @@ import { readingClock } from "./signals.js";
 /** The `MultiLock` that the application gets. It has one lease for each key. */
 export class HeldMultiLock implements MultiLock {
   readonly tokens: ReadonlyMap<string, number>;
-  readonly signal: AbortSignal;
   readonly #leases: readonly Lease[];
   readonly #releaseTimeout: number | undefined;
+  readonly #controller = new AbortController();
+  #signal: AbortSignal | undefined;
   #released: Promise<boolean> | undefined;
 
   constructor(leases: readonly Lease[], releaseTimeout: number | undefined) {
     this.#leases = leases;
     this.#releaseTimeout = releaseTimeout;
     this.tokens = new Map(leases.map(({ holder, token }) => [holder.name, token]));
-    const controller = new AbortController();
-    this.signal = readingClock(controller.signal, () => this.#check());
     for (const lease of leases) {
-      const onLoss = () => controller.abort(lease.loss);
+      const onLoss = () => this.#controller.abort(lease.loss);
       lease.listeners = new Set([onLoss]);
       if (lease.isLost) onLoss();
     }
@@ -25,6 +24,11 @@ export class HeldMultiLock implements MultiLock {
 
   get held(): boolean {
     return !this.#released && this.#check();
+  }
+
+  get signal(): AbortSignal {
+    this.#signal ??= readingClock(this.#controller.signal, () => this.#check());
+    return this.#signal;
   }
 
   release(): Promise<boolean> {

@@ -1,13 +1,18 @@
-// Tests of the free lock's optimisations: timers that are created lazily, and batched writes.
+// Tests of the free lock's optimisations: lazy timers, few promises, and batched writes.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { promiseHooks } from "node:v8";
 import { Redis } from "ioredis";
+import { acquireIn } from "../api/acquire.js";
+import { acquireAllIn } from "../api/acquire-all.js";
+import { settingsOf } from "../api/options.js";
 import { acquire } from "../index.js";
-import { randomId } from "../protocol/protocol.js";
+import { DEFAULT_TTL, randomId } from "../protocol/protocol.js";
 import type { Timer } from "../transport/clock.js";
 import { LazyClock } from "../transport/lazy-clock.js";
-import { FakeClock } from "./leases/fakes.js";
+import { ServerSession } from "../transport/server-session.js";
+import { FakeClock, ScriptedAdapter, settle } from "./leases/fakes.js";
 import { Server } from "./server.js";
 
 /** Creates a LazyClock on fake time, and records the timers that it sets. */
@@ -72,6 +77,50 @@ test("later timeouts fire after fake timers have dropped the shared timer", asyn
   clock.timeout(clock.now() + 500, action);
   await fake.pass(fake.time + 500);
   assert.equal(action.mock.callCount(), 1);
+});
+
+/** Counts what the calls on a free lock cost. The promises include the fake adapter's. */
+function setUpCounts(t: { mock: typeof test.mock }) {
+  const clock = new FakeClock();
+  const adapter = new ScriptedAdapter(clock, false);
+  adapter.rules = [{ request: ".*", reply: 1 }];
+  const session = new ServerSession(() => adapter, clock);
+  const now = t.mock.method(clock, "now");
+  // The fake clock reads the time for each timeout, which `LazyClock` does not.
+  clock.timeout = (due, action) => clock.after(due - clock.time, action);
+  const costOf = async (call: () => Promise<unknown>) => {
+    // Let the test runner finish its own work, whose promises would count too.
+    await settle();
+    let promises = 0;
+    now.mock.resetCalls();
+    const stop = promiseHooks.onInit(() => promises++);
+    await call();
+    stop();
+    return { promises, clockReadings: now.mock.callCount() };
+  };
+  const take = () => acquireIn(session, settingsOf("k", {}, Infinity), undefined);
+  return { clock, session, costOf, take };
+}
+
+test("a free lock makes few promises, and reads the clock three times", async (t) => {
+  const { costOf, take } = setUpCounts(t);
+  const lock = await take();
+  const costs = [await costOf(take), await costOf(() => lock.release())];
+  assert.deepEqual(costs, [
+    { promises: 10, clockReadings: 2 },
+    { promises: 6, clockReadings: 1 },
+  ]);
+});
+
+test("several keys make their signal on first use, and it shows an earlier loss", async (t) => {
+  const { clock, session } = setUpCounts(t);
+  const signal = t.mock.getter(AbortController.prototype, "signal");
+  const lock = await acquireAllIn(session, ["a", "b"], {}, Infinity);
+  assert.equal(signal.mock.callCount(), 0);
+  clock.time += DEFAULT_TTL;
+  assert.equal(lock.held, false);
+  assert.equal(lock.signal.reason.code, "lost");
+  assert.equal(lock.signal, lock.signal);
 });
 
 test("ids stay whole and different across refills of their digits", () => {
