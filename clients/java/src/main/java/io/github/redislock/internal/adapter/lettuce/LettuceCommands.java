@@ -22,6 +22,7 @@ import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Consumer;
 import java.util.stream.Stream;
 
 /** Builds and dispatches commands in a way that links with Lettuce 6.1 and later. */
@@ -59,7 +60,16 @@ public final class LettuceCommands {
     }
 
     @SuppressWarnings("unchecked") // No command has a value, so the type of values does not matter.
+    static StatefulConnection<String, Object> untyped(StatefulConnection<String, ?> connection) {
+        return (StatefulConnection<String, Object>) connection;
+    }
+
     CompletableFuture<Object> dispatch(StatefulConnection<String, ?> connection, Attempt attempt) {
+        return dispatch(attempt, untyped(connection)::dispatch);
+    }
+
+    CompletableFuture<Object> dispatch(
+            Attempt attempt, Consumer<AsyncCommand<String, Object, Object>> writer) {
         CommandArgs<String, Object> arguments =
                 new CommandArgs<>(codec).addKey(attempt.request.key().name());
         attempt.request.encodeAfterKey().forEach(arguments::add);
@@ -73,7 +83,7 @@ public final class LettuceCommands {
                     }
                 });
         try {
-            ((StatefulConnection<String, Object>) connection).dispatch(command);
+            writer.accept(command);
         } catch (RuntimeException failure) {
             command.completeExceptionally(failure);
         }

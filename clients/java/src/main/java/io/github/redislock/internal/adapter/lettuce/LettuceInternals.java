@@ -2,6 +2,7 @@ package io.github.redislock.internal.adapter.lettuce;
 
 import io.github.redislock.LockException;
 import io.github.redislock.internal.adapter.PrivateName;
+import io.lettuce.core.CommandListenerWriter;
 import io.lettuce.core.ConnectionBuilder;
 import io.lettuce.core.RedisChannelHandler;
 import io.lettuce.core.RedisClient;
@@ -14,6 +15,8 @@ import io.netty.channel.Channel;
 import java.lang.reflect.Proxy;
 import java.util.List;
 import java.util.Optional;
+import java.util.concurrent.Executor;
+import java.util.function.Supplier;
 import java.util.stream.Stream;
 
 /**
@@ -50,6 +53,22 @@ final class LettuceInternals {
                                                 channel ->
                                                         channel.attr(ConnectionBuilder.REDIS_URI)
                                                                 .get()));
+    }
+
+    /**
+     * Yields the event loop of a plain connection while it is connected. It yields nothing if a
+     * tracer, a listener or a wrapper sees the commands, since those may depend on the thread that
+     * dispatches them.
+     */
+    static Supplier<Optional<Executor>> eventLoopIfUnobserved(StatefulConnection<?, ?> connection) {
+        if (!(connection instanceof RedisChannelHandler<?, ?> handler)
+                || handler.getChannelWriter() == null
+                || handler.getChannelWriter() instanceof CommandListenerWriter
+                || handler.getResources().tracing().isEnabled()) {
+            return Optional::empty;
+        }
+        Supplier<Object> channel = PrivateName.LETTUCE_CHANNEL.reader(writer(connection));
+        return () -> Optional.ofNullable((Channel) channel.get()).map(Channel::eventLoop);
     }
 
     static Optional<Integer> database(StatefulConnection<?, ?> connection) {

@@ -10,10 +10,8 @@ import io.github.redislock.internal.protocol.Protocol;
 import io.github.redislock.internal.runtime.Scheduler;
 import io.lettuce.core.RedisChannelHandler;
 import io.lettuce.core.RedisClient;
-import io.lettuce.core.RedisException;
 import io.lettuce.core.RedisURI;
 import io.lettuce.core.api.StatefulConnection;
-import io.lettuce.core.api.StatefulRedisConnection;
 import io.lettuce.core.pubsub.StatefulRedisPubSubConnection;
 
 import java.time.Duration;
@@ -32,13 +30,14 @@ import java.util.function.Supplier;
 final class LettuceServerAdapter extends LettuceAdapter
         implements Adapter.Server, BlockingConnection.Source {
     private final StatefulConnection<String, ?> shared;
+    private final LettuceOutbox sharedOutbox;
     private final Optional<String> uri;
 
     /** Only a master/replica connection has it. */
     private final Optional<RedisClient> masterReplicaClient;
 
     private final AtomicLong lookups = new AtomicLong();
-    private volatile StatefulConnection<String, ?> current;
+    private volatile LettuceOutbox current;
     private long currentLookup;
 
     LettuceServerAdapter(
@@ -46,7 +45,8 @@ final class LettuceServerAdapter extends LettuceAdapter
             Supplier<StatefulRedisPubSubConnection<String, String>> connectPubSub) {
         super(shared, connectPubSub);
         this.shared = shared;
-        current = shared;
+        sharedOutbox = new LettuceOutbox(shared, commands);
+        current = sharedOutbox;
         // A connection that does not reconnect forgets its URI when it breaks.
         uri = LettuceInternals.uri(shared);
         masterReplicaClient = LettuceInternals.masterReplicaClient(shared);
@@ -66,13 +66,7 @@ final class LettuceServerAdapter extends LettuceAdapter
 
     @Override
     public void send(List<Attempt> attempts) {
-        StatefulConnection<String, ?> connection = isClosed() ? shared : current;
-        if (connection instanceof StatefulRedisConnection<String, ?> plain && plain.isMulti()) {
-            // The reply would end up in the result of the application's EXEC.
-            throw new RedisException("the application has begun a transaction on the connection");
-        }
-        attempts.forEach(
-                attempt -> commands.dispatch(connection, attempt).whenComplete(attempt::complete));
+        (isClosed() ? sharedOutbox : current).send(attempts);
     }
 
     /** Only the primary notifies, and {@code connectPubSub} may lead to any of the servers. */
@@ -91,7 +85,7 @@ final class LettuceServerAdapter extends LettuceAdapter
 
     @Override
     public boolean isReconnecting() {
-        Object connection = current;
+        Object connection = current.connection;
         return connection instanceof RedisChannelHandler<?, ?> handler
                 && !handler.isOpen()
                 && !isClosed();
@@ -114,7 +108,8 @@ final class LettuceServerAdapter extends LettuceAdapter
                 if (!database.equals(LettuceInternals.database(replacement))) {
                     replacement.sync().select(database.get());
                 }
-                isUsed = switchTo(replacement, lookup, Protocol.ATTEMPT_TIMEOUT);
+                LettuceOutbox outbox = new LettuceOutbox(replacement, commands);
+                isUsed = switchTo(outbox, lookup, Protocol.ATTEMPT_TIMEOUT);
             }
         } finally {
             if (!isUsed) {
@@ -142,27 +137,26 @@ final class LettuceServerAdapter extends LettuceAdapter
     /** The shared connection may still be with the old primary. */
     @Override
     public boolean staysConnected() {
-        return current != shared;
+        return current != sharedOutbox;
     }
 
     @Override
     public void disconnect() {
-        switchTo(shared, lookups.incrementAndGet(), 0);
+        switchTo(sharedOutbox, lookups.incrementAndGet(), 0);
     }
 
     /**
      * Switches unless a later lookup was faster. The delay lets requests on the previous connection
      * finish.
      */
-    private synchronized boolean switchTo(
-            StatefulConnection<String, ?> connection, long lookup, long closeDelay) {
+    private synchronized boolean switchTo(LettuceOutbox outbox, long lookup, long closeDelay) {
         if (lookup < currentLookup) {
             return false;
         }
-        StatefulConnection<String, ?> previous = current;
-        current = connection;
+        StatefulConnection<String, ?> previous = current.connection;
+        current = outbox;
         currentLookup = lookup;
-        if (previous != shared && previous != connection) {
+        if (previous != shared && previous != outbox.connection) {
             if (closeDelay == 0) {
                 closeAndWait(previous);
             } else {
