@@ -18,6 +18,9 @@ import java.util.Set;
  * attempts in flight.
  */
 final class Lane {
+    /** How many requests in flight still let a caller send its own. */
+    private static final int FEW = 4;
+
     private final Adapter.Server server;
     private final Scheduler scheduler;
     private final int maxSenders;
@@ -29,6 +32,10 @@ final class Lane {
 
     private int inFlight;
     private int senders;
+
+    /** The senders that are workers, and have not looked at the queue yet. */
+    private int startingWorkers;
+
     private long lastSent;
 
     /** When the queue of acquisitions last stopped being empty. */
@@ -66,21 +73,18 @@ final class Lane {
                 return;
             }
             send(batch);
-            if (retireIfIdle()) {
-                return;
-            }
         }
-        scheduler.execute(this::sendAll);
+        leaveRestToWorker();
     }
 
     /**
-     * Makes the current thread a sender, which must call {@link #sendDirect} next. With three
-     * requests in flight, further ones go through the queue and share pipelines. Queueing an
-     * earlier one would cost two thread switches for a pipeline of one request.
+     * Makes the current thread a sender, which must call {@link #sendDirect} next. With many
+     * requests in flight, further ones go through the queue and share pipelines. With few, that
+     * would cost two thread switches for a pipeline of one or two requests.
      */
     synchronized boolean reserveIfQuiet(Attempt attempt) {
         // The worker that has delivered the last reply may not have retired yet.
-        if (inFlight > 2 || canSend() || senders == maxSenders || !attempt.markSent()) {
+        if (inFlight > FEW || canSend() || senders == maxSenders || !attempt.markSent()) {
             return false;
         }
         senders++;
@@ -100,8 +104,8 @@ final class Lane {
         }
         if (rest.isPresent()) {
             handOver(attempt, rest.get());
-        } else if (!retireIfIdle()) {
-            scheduler.execute(this::sendAll);
+        } else {
+            leaveRestToWorker();
         }
     }
 
@@ -157,6 +161,25 @@ final class Lane {
                 });
     }
 
+    /** Gives this sender's place to a worker, unless those that are starting will take it all. */
+    private void leaveRestToWorker() {
+        synchronized (this) {
+            int queued = urgent.size() + acquisitions.size();
+            if (!canSend() || queued <= startingWorkers * server.style().batchSize) {
+                senders--;
+                return;
+            }
+            startingWorkers++;
+        }
+        scheduler.execute(
+                () -> {
+                    synchronized (this) {
+                        startingWorkers--;
+                    }
+                    sendAll();
+                });
+    }
+
     private void sendAll() {
         for (List<Attempt> batch = nextBatchOrRetire();
                 !batch.isEmpty();
@@ -194,14 +217,6 @@ final class Lane {
             return false;
         }
         senders++;
-        return true;
-    }
-
-    private synchronized boolean retireIfIdle() {
-        if (canSend()) {
-            return false;
-        }
-        senders--;
         return true;
     }
 
