@@ -3,6 +3,7 @@
 import asyncio
 import weakref
 from contextvars import ContextVar
+from typing import NamedTuple
 
 from .._errors import Deadlock, LockError
 from .._lease.inspection import is_visible
@@ -12,13 +13,25 @@ from .._protocol.settings import Settings
 from .._runtime.tasks import AsyncioRuntime
 from .._transport.session import Session
 
-# Keyed by session, key and mode. The values are weak, so that a lock expires once nobody can
-# release it.
-Leases = weakref.WeakValueDictionary[tuple[Session, bytes, Command], Lease]
+# Keyed by the session's id, the key and the mode. The values are weak, so that a lock expires once
+# nobody can release it. A `WeakValueDictionary` would be far slower to copy.
+Leases = dict[tuple[int, bytes, Command], weakref.ref[Lease]]
+
+
+class Table(NamedTuple):
+    """The leases of one thread or task. Contexts that were copied from one parent share a table, so
+    it never changes.
+    """
+
+    runner: object
+    leases: Leases
+    # Dead references are removed once there are more entries than this.
+    room: int
+
 
 # This is a context variable, not a thread-local, because web frameworks serve unrelated requests on
 # one thread.
-_leases: ContextVar[tuple[object, Leases] | None] = ContextVar("redis_lock_leases", default=None)
+_table: ContextVar[Table | None] = ContextVar("redis_lock_leases", default=None)
 
 
 class Ticket:
@@ -46,17 +59,20 @@ def _has_rival(lease: Lease) -> bool:
     return bool(rivals)
 
 
-def _leases_of(runner: object) -> Leases:
+def _table_of(runner: object) -> Table:
     # A child task inherits the variable, but must not re-enter its parent's locks.
-    entry = _leases.get()
-    return entry[1] if entry and entry[0] is runner else Leases()
+    table = _table.get()
+    return table if table and table.runner is runner else Table(runner, {}, 0)
 
 
 def remember(runner: object, lease: Lease, settings: Settings) -> None:
-    # Copy the table, because other contexts that were copied from the same parent share it.
-    leases = Leases(_leases_of(runner))
-    leases[lease.session, lease.holder.key, settings.mode] = lease
-    _leases.set((runner, leases))
+    _, leases, room = _table_of(runner)
+    leases = leases.copy()
+    leases[id(lease.session), lease.holder.key, settings.mode] = weakref.ref(lease)
+    if len(leases) > room:
+        leases = {name: reference for name, reference in leases.items() if reference()}
+        room = 2 * len(leases)
+    _table.set(Table(runner, leases, room))
 
 
 async def find(runner: object, session: Session, settings: Settings) -> Lease | None:
@@ -65,9 +81,10 @@ async def find(runner: object, session: Session, settings: Settings) -> Lease | 
     The lease may have been lost. Raises `LockError` if it has fewer permits than `settings` asks
     for, and `Deadlock` if another task of this thread is inside it.
     """
-    leases, key = _leases_of(runner), session.encode(settings.key)
+    leases, key = _table_of(runner).leases, session.encode(settings.key)
     for mode in {settings.mode, ()}:
-        lease = leases.get((session, key, mode))
+        reference = leases.get((id(session), key, mode))
+        lease = reference() if reference else None
         if not lease or not lease.holds:
             continue
         # A client may add a prefix for each tenant, so the same name can lead to a different lock
