@@ -16,10 +16,45 @@ from .base import Job, Runtime
 # A signal handler's exception can make asyncio drop a task's first step. If a job has not started
 # after this many seconds, `start` creates another task for it.
 START_TIMEOUT = 10.0
+# A wait may last this many seconds before it gets a timer of its own.
+TIMER_DELAY = 0.05
+
+
+class LateTimers:
+    """Sets the timers of waits late, because most waits end with a reply long before their limit.
+
+    Until then, all waits share one timer.
+    """
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, context: Context) -> None:
+        self.loop = loop
+        self._context = context
+        # The waits that have no timer yet, each with its end on the loop's clock.
+        self.pending: dict[TaskEvent, float] = {}
+        # A flag would stay set if a signal handler's exception made asyncio drop the callback.
+        self._due = -math.inf
+
+    def add(self, event: TaskEvent, seconds: float) -> None:
+        now = self.loop.time()
+        self.pending[event] = now + seconds
+        if now >= self._due:
+            self.loop.call_later(TIMER_DELAY, self._set_all, context=self._context)
+            self._due = now + TIMER_DELAY
+
+    def _set_all(self) -> None:
+        self._due, now = -math.inf, self.loop.time()
+        pending, self.pending = self.pending, {}
+        for event, end in pending.items():
+            if end <= now:
+                event.set()
+            else:
+                event.timer = self.loop.call_at(end, event.set, context=self._context)
 
 
 class TaskEvent:
-    def __init__(self) -> None:
+    def __init__(self, timers: LateTimers) -> None:
+        self.timer: asyncio.TimerHandle | None = None
+        self._timers = timers
         self._is_set = False
         self._waiter: asyncio.Future[None] | None = None
 
@@ -32,12 +67,17 @@ class TaskEvent:
         if not self._is_set:
             loop = asyncio.get_running_loop()
             self._waiter = loop.create_future()
-            timer = loop.call_later(seconds, self.set) if seconds < math.inf else None
+            if seconds < TIMER_DELAY or loop is not self._timers.loop:
+                self.timer = loop.call_later(seconds, self.set) if seconds < math.inf else None
+            elif seconds < math.inf:
+                self._timers.add(self, seconds)
             try:
                 await self._waiter
             finally:
-                if timer:
-                    timer.cancel()
+                self._timers.pending.pop(self, None)
+                if self.timer:
+                    self.timer.cancel()
+                    self.timer = None
         self._is_set = False
 
 
@@ -50,6 +90,7 @@ class AsyncioRuntime(Runtime):
         # Background work serves all callers, so it must not inherit the context variables of any
         # one of them.
         self._context = Context()
+        self._timers = LateTimers(self._loop, self._context)
         self._starting: dict[Job, tuple[asyncio.Task[None], float]] = {}
         # The event loop itself does not keep a task alive.
         self._tasks: dict[asyncio.Task[None], Job] = {}
@@ -80,7 +121,7 @@ class AsyncioRuntime(Runtime):
         return True
 
     def event(self) -> TaskEvent:
-        return TaskEvent()
+        return TaskEvent(self._timers)
 
     def start(self, job: Job) -> None:
         starting, now = self._starting.get(job), self.now()
