@@ -255,14 +255,13 @@ class _WatchedScheduler(Scheduler):
             self._holders.add_timed(lease)
 
     def remove(self, lease: Scheduled, due: float) -> None:
-        with self._runtime.mutex:
-            super().remove(lease, due)
-            if isinstance(self._runtime, ThreadRuntime) and not self._groups.get(due):
-                # Remove the group before its timer. In the other order a signal could leave a group
-                # without a timer, and a lease that joined it would never be renewed.
-                self._groups.pop(due, None)
-                if timer := self._timers.pop(due, None):
-                    self._runtime.cancel_call(timer)
+        super().remove(lease, due)
+        if isinstance(self._runtime, ThreadRuntime) and not self._groups.get(due):
+            # Remove the group before its timer. In the other order a signal could leave a group
+            # without a timer, and a lease that joined it would never be renewed.
+            self._groups.pop(due, None)
+            if timer := self._timers.pop(due, None):
+                self._runtime.cancel_call(timer)
 
     def _set_timer(self, due: float) -> None:
         def wake() -> None:

@@ -73,15 +73,11 @@ class Acquisition(ABC):
         while not is_done() and (left := until - self.session.runtime.now()) > 0:
             await self._event.wait(left)
 
-    def _new_term(self) -> Term:
+    def _new_term(self, now: float) -> Term:
         settings = self._settings
-        hold_until = self.session.runtime.now() + settings.hold_ms / 1000
-        return Term(
-            self._holder.ttl_ms,
-            not settings.renew,
-            hold_until,
-            follows_limit=settings.follows_limit,
-        )
+        term = Term(self._holder.ttl_ms, not settings.renew, now + settings.hold_ms / 1000)
+        term.follows_limit = settings.follows_limit
+        return term
 
     async def _running_lease(
         self, token: int, sent: float, granted_ms: int, restarts: bool = False
@@ -91,22 +87,20 @@ class Acquisition(ABC):
         The lease is renewed first if `restarts` is set, or if the reply took over a third of the
         ttl.
         """
-        holder, term = self._holder, self._new_term()
-        if restarts or self.session.runtime.now() > sent + holder.ttl / 3:
-            until = self.session.runtime.now() + holder.ttl
+        now = self.session.runtime.now()
+        holder, term = self._holder, self._new_term(now)
+        if restarts or now > sent + holder.ttl / 3:
+            until = now + holder.ttl
             renewal = await self._send(holder.renew(token, holder.ttl_ms), Priority.RENEWAL, until)
             if renewal.has_reply:
                 sent, granted_ms = renewal.sent, holder.renewed_ms(renewal.reply, holder.ttl_ms)
             if (renewal.failures or not renewal.has_reply) and not holder.is_quorum:
                 term.note_unanswered(holder.ttl_ms)
+            now = self.session.runtime.now()
         if self._settings.most_ms:
-            term.start_max_hold(self.session.runtime.now(), self._settings.most_ms)
+            term.start_max_hold(now, self._settings.most_ms)
         term.start(sent, granted_ms)
-        return (
-            Lease(self.session, holder, token, term)
-            if self.session.runtime.now() < term.end
-            else None
-        )
+        return Lease(self.session, holder, token, term) if now < term.end else None
 
     async def _send(self, command: Command, priority: Priority, until: float = math.inf) -> Request:
         """Sends a request and waits for its reply, at most until `until` or the end of the grace

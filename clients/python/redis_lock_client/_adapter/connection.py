@@ -59,17 +59,26 @@ def own_options(runtime: Runtime, options: Mapping[str, Any]) -> dict[str, Any]:
     return own
 
 
-def fingerprint(options: Mapping[str, Any]) -> Hashable:
-    """Returns a hashable summary of connection options.
+def fingerprint(pool: Any) -> Hashable:
+    """Returns a hashable summary of a pool's connection options.
 
     Clients with equal summaries can share connections.
     """
+    # Each acquisition needs the summary, and the options may change at any time. The pool itself
+    # keeps the last one: some options refer to their pool, so a weak table would keep it alive.
+    known: tuple[object, Hashable] = getattr(pool, "_redis_lock_summary", (None, None))
+    if type(known) is tuple and known[0] == pool.connection_kwargs:
+        return known[1]
+    options = dict(pool.connection_kwargs)
     names = _telling_names(tuple(options))
     values = tuple(map(options.__getitem__, names))
     try:
         hash(values)
     except TypeError:
+        # Such a value can change in place, which a comparison with the copy would miss.
         return names, *[value if value.__hash__ else repr(value) for value in values]
+    with contextlib.suppress(AttributeError):
+        pool._redis_lock_summary = options, (names, values)
     return names, values
 
 

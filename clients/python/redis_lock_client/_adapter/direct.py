@@ -241,6 +241,9 @@ def _number_or_nil(line: bytes) -> object:
 
     Returns `UNREAD` for any other reply, and for an incomplete one.
     """
+    # This is the reply to nearly every release, and parsing a number is slow.
+    if line == b":1\r\n":
+        return 1
     if line[:1] == b":" and line[-2:] == b"\r\n" and line[1:-2].removeprefix(b"-").isdigit():
         return int(line[1:])
     return None if line in NILS else UNREAD

@@ -46,8 +46,8 @@ class Library:
         self.timeout: type[Exception] = ReplyTimeout
 
     def is_cluster(self, client: object) -> bool:
-        # isinstance() is slow for a class that has a protocol among its bases.
-        return self.cluster in client.__class__.__mro__
+        kind: type = client.__class__
+        return _inherits(kind, self.cluster)
 
     def unreachable(self, text: str) -> Exception:
         return cast(Exception, self.errors.ConnectionError(text))
@@ -106,6 +106,12 @@ class Library:
             # `ConnectionError`, not a cluster's.
             or str(error).startswith("max number of clients")
         )
+
+
+# isinstance() is slow for a class that has a protocol among its bases.
+@functools.lru_cache
+def _inherits(kind: type, base: type) -> bool:
+    return base in kind.__mro__
 
 
 @functools.lru_cache

@@ -270,6 +270,6 @@ def destination_of(library: Library, client: Any) -> Hashable:
     service: Hashable = None
     if _has_sentinels(library, pool):
         manager = require(pool, "sentinel_manager")
-        sentinels = (each.connection_pool.connection_kwargs for each in manager.sentinels)
+        sentinels = (each.connection_pool for each in manager.sentinels)
         service = require(pool, "service_name"), frozenset(map(fingerprint, sentinels))
-    return pool.connection_class, fingerprint(pool.connection_kwargs), service
+    return pool.connection_class, fingerprint(pool), service

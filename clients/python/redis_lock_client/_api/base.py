@@ -82,28 +82,27 @@ class BaseLock:
             self._key_function, key = key, PLACEHOLDER
         self._client = client
         self._waiters = waiters_of(client)
-        self._settings = Settings(
-            key=key if type(key) is str else check_name("key", key),
-            owner=check_name("owner", owner) if owner else None,
-            ttl_ms=ttl_ms,
-            keep_ms=DEFAULT_KEEP_MS if keep is DEFAULT_KEEP else check_milliseconds("keep", keep),
-            wait=math.inf if wait is None else check_wait(wait),
-            shared=shared is not False and check_flag("shared", shared),
-            limit=None if limit is None else check_limit(limit),
-            renew=renew is True or check_flag("renew", renew),
-            hold_ms=0 if hold_at_least == 0 else check_hold(hold_at_least, ttl_ms),
-            reentrant=reentrant is not False and check_flag("reentrant", reentrant),
-            is_default_ttl=ttl is DEFAULT_TTL,
+        # Passing keywords to a class is several times as slow as assigning the fields.
+        settings = self._settings = Settings(
+            key if type(key) is str else check_name("key", key),
+            ttl_ms,
+            DEFAULT_KEEP_MS if keep is DEFAULT_KEEP else check_milliseconds("keep", keep),
+            math.inf if wait is None else check_wait(wait),
         )
+        settings.owner = check_name("owner", owner) if owner else None
+        settings.shared = shared is not False and check_flag("shared", shared)
+        settings.limit = None if limit is None else check_limit(limit)
+        settings.renew = renew is True or check_flag("renew", renew)
+        settings.hold_ms = 0 if hold_at_least == 0 else check_hold(hold_at_least, ttl_ms)
+        settings.reentrant = reentrant is not False and check_flag("reentrant", reentrant)
+        settings.is_default_ttl = ttl is DEFAULT_TTL
         if failover_timeout is not None:
-            self._settings.failover_timeout = check_failover_timeout(failover_timeout)
+            settings.failover_timeout = check_failover_timeout(failover_timeout)
         if permits != 1:
-            self._settings.permits = check_permits(permits, self._settings.limit)
+            settings.permits = check_permits(permits, settings.limit)
         if hold_at_most is not None:
-            limit_hold(self._settings, hold_at_most)
-        self._holds = (Holds if self._key_function is None else NoHolds)(
-            self._runtime, self._settings
-        )
+            limit_hold(settings, hold_at_most)
+        self._holds = (Holds if self._key_function is None else NoHolds)(self._runtime, settings)
         self._has_exported = False
 
     @property
@@ -151,7 +150,7 @@ class BaseLock:
         return session_of(self._client, self._runtime)
 
     async def _try_acquire(self, wait: float | timedelta | None) -> bool:
-        settings = dataclasses.replace(self._settings, wait=check_try_wait(wait, self._settings))
+        settings = self._settings.with_wait(check_try_wait(wait, self._settings))
         try:
             await self._acquire(settings)
         except Deadlock:
@@ -173,7 +172,7 @@ class BaseLock:
                     self._holds.assign(hold, caller, is_block=True)
                     # This hold was resumed from a handle, which does not say whether the lock is
                     # shared.
-                    scope = scope_of(caller)
+                    scope = scope_of(caller, hold.lease.session)
                     hold.leave_scope = scope.enter(hold.lease, None, may_be_share=True)
                     return hold
         return await self._acquire(self._settings, is_block=True)

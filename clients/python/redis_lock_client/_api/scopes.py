@@ -4,7 +4,6 @@ The nested `with` blocks of a thread or task share an owner, so that the server 
 deadlocks. A lock from `acquire()` may be handed to another thread, so it gets an owner of its own.
 """
 
-import os
 import weakref
 from collections.abc import Callable
 from contextvars import ContextVar
@@ -39,7 +38,7 @@ class Scope:
     """The open `with` blocks of one thread or task."""
 
     caller: Caller
-    pid: int = field(default_factory=os.getpid)
+    pid: int
     owner: Owner = field(default_factory=Owner)
     blocks: dict[bytes, list[Block]] = field(default_factory=dict)
 
@@ -100,10 +99,11 @@ class Scope:
 _scope: ContextVar[Scope | None] = ContextVar("redis_lock_scope", default=None)
 
 
-def scope_of(caller: Caller) -> Scope:
+def scope_of(caller: Caller, session: Session) -> Scope:
+    """Returns the caller's scope. The session must belong to this process."""
     scope = _scope.get()
     # A child task or forked process inherits the variable, but needs a scope of its own.
-    if not scope or not scope.blocks or scope.caller is not caller or scope.pid != os.getpid():
-        scope = Scope(caller)
+    if not scope or not scope.blocks or scope.caller is not caller or scope.pid != session.pid:
+        scope = Scope(caller, session.pid)
         _scope.set(scope)
     return scope

@@ -1,7 +1,6 @@
 """The base class of `MultiLock` and `AsyncMultiLock`, which take single locks in a fixed order."""
 
 import copy
-import dataclasses
 import math
 from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
@@ -200,7 +199,7 @@ class _Round:
             raise
 
     async def _take(self, lock: BaseLock, owner: Owner) -> None:
-        settings = dataclasses.replace(lock._settings, wait=self._wait)
+        settings = lock._settings.with_wait(self._wait)
         entry = self._entry = Entry(
             self._session, lock._waiters, lock._holds, settings, self._is_block
         )

@@ -7,44 +7,50 @@ from .._protocol.constants import ATTEMPT_TIMEOUT, CANCELLATION_GRACE, GRACE
 from .._protocol.replies import explain
 from .._protocol.request import Priority, Request
 from .._runtime.allowance import Allowance
-from .._runtime.base import Event
+from .._runtime.base import Event, Runtime
 from .session import Session
 
 
 async def exchange(session: Session, request: Request, until: float, is_sent: bool = False) -> None:
     """Sends a request, unless `is_sent`, and waits for its reply until the instant `until`."""
-    replied = session.runtime.event()
+    runtime = session.runtime
+    try:
+        # Another thread can finish a renewal request when it stops the lease.
+        if not request.has_reply:
+            if is_sent:
+                await session.transport.drain_if_starved()
+            else:
+                await session.transport.send_as_caller(request, until, runtime.sleep)
+        if (replied := _reply_event(runtime, request)) and (left := until - runtime.now()) > 0:
+            await replied.wait(left)
+    except BaseException as error:
+        await _linger(runtime, request, error)
+        raise
 
+
+def _reply_event(runtime: Runtime, request: Request) -> Event | None:
+    """Returns an event that the reply will set, or None if the request has its reply already."""
+    with runtime.mutex:
+        return None if request.has_reply else _add_event(request, runtime.event())
+
+
+def _add_event(request: Request, replied: Event) -> Event | None:
     def wake(_: Request) -> None:
         if on_reply:
             on_reply(request)
         replied.set()
 
-    # Take the mutex, because another thread can finish a renewal request when it stops the lease.
-    with session.runtime.mutex:
-        if request.has_reply:
-            return
-        on_reply, request.on_reply = request.on_reply, wake
-    try:
-        if is_sent:
-            await session.transport.drain_if_starved()
-        else:
-            await session.transport.send_as_caller(request, until, replied.wait)
-        # Check `has_reply` first, because a reply that arrived while `wake` was being installed did
-        # not set the event.
-        if not request.has_reply and (left := until - session.runtime.now()) > 0:
-            await replied.wait(left)
-    except BaseException as error:
-        await _linger(request, replied, error)
-        raise
+    on_reply, request.on_reply = request.on_reply, wake
+    # A reply that arrived while `wake` was being installed did not set the event.
+    return None if request.has_reply else replied
 
 
-async def _linger(request: Request, replied: Event, error: BaseException) -> None:
+async def _linger(runtime: Runtime, request: Request, error: BaseException) -> None:
     """Waits briefly for a cancelled release, because the program may exit before background work is
     done.
     """
-    is_pending = request.priority is Priority.RELEASE and not request.has_reply
-    if is_pending and not isinstance(error, GeneratorExit):
+    may_wait = request.priority is Priority.RELEASE and not isinstance(error, GeneratorExit)
+    if may_wait and (replied := _reply_event(runtime, request)):
         await replied.wait(CANCELLATION_GRACE)
 
 
@@ -67,7 +73,7 @@ async def call(
         while not request.has_reply and (left := allowance.end - runtime.now()) > 0:
             await allowance.wait(replied, left)
     except BaseException as error:
-        await _linger(request, replied, error)
+        await _linger(runtime, request, error)
         raise
     finally:
         request.cancel()

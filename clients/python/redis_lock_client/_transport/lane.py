@@ -183,20 +183,20 @@ class Lane:
                 unused.append(self._idle.popleft()[0])
         return unused
 
-    def _keep(self, connection: Sender, epoch: int) -> bool:
-        """Returns a connection to the idle queue.
+    def _keep(self, connection: Sender, epoch: int, now: float) -> bool:
+        """Returns a connection to the idle queue. The caller must hold the mutex.
 
         Returns False instead if it may lead to a former primary.
         """
-        with self._runtime.mutex:
-            if epoch != self._topology.epoch:
-                return False
-            self._idle.append((connection, self._runtime.now()))
-            return True
+        if epoch != self._topology.epoch:
+            return False
+        self._idle.append((connection, now))
+        return True
 
     def _end_loan(self, loan: Loan, reply: object) -> None:
+        now = self._runtime.now()
         # A timer can end the wait soon after the request was sent, which proves nothing.
-        if reply is not UNREAD and self._runtime.now() < loan.request.sent + NEAR:
+        if reply is not UNREAD and now < loan.request.sent + NEAR:
             self._is_near, self._slow_replies = True, 0
         else:
             self._slow_replies += 1
@@ -208,7 +208,7 @@ class Lane:
         loan.request.finish(reply)
         with self._runtime.mutex:
             self._loans.remove(loan)
-            if not self._keep(loan.sender, loan.epoch):
+            if not self._keep(loan.sender, loan.epoch, now):
                 self._runtime.start(loan.sender.close)
         if any(self._queues.values()):
             self._start_if_needed()
@@ -307,7 +307,9 @@ class Lane:
             raise error
 
     async def _put_back(self, connection: Sender, epoch: int) -> None:
-        if not self._keep(connection, epoch):
+        with self._runtime.mutex:
+            is_kept = self._keep(connection, epoch, self._runtime.now())
+        if not is_kept:
             await connection.close()
 
     async def _connection(self, borrowed: BorrowedClient | None) -> Sender:
