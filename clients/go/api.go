@@ -63,7 +63,7 @@ func NewQuorum(coordinators ...*redis.Options) *Locks {
 	for _, options := range coordinators {
 		dialers = append(dialers, newDialer(*options))
 	}
-	return &Locks{session: &session{route: route{quorum: newQuorum(dialers)}}, calls: map[*call]struct{}{}}
+	return &Locks{session: newQuorumSession(dialers), calls: map[*call]struct{}{}}
 }
 
 // Acquire waits until the lock is granted, and returns the held lock. Callers are served in order of arrival. The lock

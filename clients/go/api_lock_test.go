@@ -24,7 +24,7 @@ func TestEveryCheckReadsTheClock(t *testing.T) {
 			}
 		},
 	} {
-		locks := &Locks{session: &session{}}
+		locks := &Locks{session: &session{scheduler: &scheduler{}}}
 		g := *confirmedTerm(holder{key: "k", owner: "alice", ttl: time.Hour}, 1, time.Now(), time.Hour)
 		outer := newLock(context.Background(), locks, g)
 		inner := newLock(outer.Context(), locks, g)

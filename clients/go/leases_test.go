@@ -103,7 +103,7 @@ func runCase(t *testing.T, table leaseTable, c leaseCase, by path) {
 		for index := range max(c.Coordinators, 1) {
 			dialers = append(dialers, server.dialer(index+1))
 		}
-		s = &session{route: route{quorum: newQuorum(dialers)}}
+		s = newQuorumSession(dialers)
 	}
 	r := &runner{
 		T: t, server: server, locks: &Locks{session: s, calls: map[*call]struct{}{}}, options: []Option{Owner("o")},

@@ -104,7 +104,7 @@ func onServerAndQuorum(t *testing.T, test func(*paceTrial)) {
 				p.locks = &Locks{session: newSession(p.server), calls: map[*call]struct{}{}}
 				if kind == "quorum" {
 					dial := func(context.Context) (connection, error) { return distantCoordinator{p.server}, nil }
-					p.locks.session, p.connections = &session{route: route{quorum: newQuorum([]dialer{dial})}}, quorumConnections
+					p.locks.session, p.connections = newQuorumSession([]dialer{dial}), quorumConnections
 				}
 				log.SetOutput(p)
 				test(p)

@@ -7,10 +7,14 @@ import (
 )
 
 // A scheduler runs the timed jobs of all leases from a single timer. It keeps no goroutine running between jobs.
+//
+// The timer is only ever moved to an earlier time, and may fire when no job is due. Starting a timer wakes another
+// thread, which a lock that is soon released should not pay for.
 type scheduler struct {
-	mu    sync.Mutex
-	jobs  jobHeap
-	timer *time.Timer
+	mu      sync.Mutex
+	jobs    jobHeap
+	timer   *time.Timer
+	firesAt time.Time // Zero unless runDue is going to run.
 }
 
 type job struct {
@@ -38,13 +42,13 @@ func (s *scheduler) cancel(j *job) {
 	defer s.mu.Unlock()
 	if j.position > 0 {
 		heap.Remove(&s.jobs, j.position-1)
-		s.setTimer()
 	}
 }
 
 func (s *scheduler) runDue() {
 	var due []*job
 	s.mu.Lock()
+	s.firesAt = time.Time{}
 	for len(s.jobs) > 0 && time.Until(s.jobs[0].due) <= s.jobs[0].slack {
 		due = append(due, heap.Pop(&s.jobs).(*job))
 	}
@@ -55,15 +59,16 @@ func (s *scheduler) runDue() {
 	}
 }
 
-// setTimer sets the timer for the earliest job, or stops it if there are no jobs. The caller must hold s.mu.
+// setTimer makes sure that the timer fires no later than the earliest job is due. The caller must hold s.mu.
 func (s *scheduler) setTimer() {
-	switch {
-	case len(s.jobs) == 0:
-		s.timer.Stop()
-	case s.timer == nil:
-		s.timer = time.AfterFunc(time.Until(s.jobs[0].due), s.runDue)
-	default:
-		s.timer.Reset(time.Until(s.jobs[0].due))
+	if len(s.jobs) == 0 || !s.firesAt.IsZero() && !s.jobs[0].due.Before(s.firesAt) {
+		return
+	}
+	s.firesAt = s.jobs[0].due
+	if s.timer == nil {
+		s.timer = time.AfterFunc(time.Until(s.firesAt), s.runDue)
+	} else {
+		s.timer.Reset(time.Until(s.firesAt))
 	}
 }
 

@@ -11,7 +11,7 @@ type session struct {
 	subscriber     *subscriber  // Nil over a quorum.
 	keyChecker     *keyChecker  // Nil over a quorum.
 	memory         memoryServer // The MemoryServer of a test, or nil for a real server.
-	scheduler      scheduler
+	scheduler      *scheduler   // Allocated apart, so that its timer does not keep a dropped Redis client alive.
 	ttlLimit       ttlLimit
 	hasLoggedQuiet atomic.Bool
 	users          int // The number of Locks that share this session. Guarded by sessionsMu.
@@ -20,12 +20,16 @@ type session struct {
 func newSession(adapter adapter) *session {
 	subscriber := newSubscriber(adapter)
 	s := &session{route: route{transport: newTransport(adapter, subscriber.restart)}, subscriber: subscriber}
-	s.keyChecker = newKeyChecker(s.transport)
+	s.keyChecker, s.scheduler = newKeyChecker(s.transport), &scheduler{}
 	if adapter, ok := adapter.(*memoryAdapter); ok {
 		s.memory = adapter.server
 		s.memory.OnLockMessage(subscriber.channel, func(text string) { subscriber.deliver(decodeMessage(text, time.Now())) })
 	}
 	return s
+}
+
+func newQuorumSession(dialers []dialer) *session {
+	return &session{route: route{quorum: newQuorum(dialers)}, scheduler: &scheduler{}}
 }
 
 // closeIdle closes the connections that the package opened itself and is not using: an idle subscription, or the idle
