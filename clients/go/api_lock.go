@@ -2,6 +2,7 @@ package redislock
 
 import (
 	"cmp"
+	"container/list"
 	"context"
 	"fmt"
 	"sync"
@@ -12,12 +13,15 @@ import (
 // A Lock is an acquired lock. It stays held until [Lock.Release] is called or the lock is lost. Any goroutine may use
 // or release it, also concurrently.
 type Lock struct {
-	locks   *Locks // locks keeps the Locks reachable, so that their session stays registered while this lock is in use.
-	lease   *lease
-	work    context.Context
-	endWork context.CancelCauseFunc
-	// leave calls lease.leave the first time, and returns the same results on later calls.
-	leave func() (isLast bool, err error)
+	locks     *Locks // locks keeps the Locks reachable, so that their session stays registered while this lock is in use.
+	lease     *lease
+	work      context.Context
+	workEntry *list.Element // Identifies work to lease.endWork.
+	left      struct {      // The results of the first call of leave.
+		once   sync.Once
+		isLast bool
+		err    error
+	}
 	// hasLeft is set when this Lock was released without ending the lease, as an inner hold is after Reenter.
 	hasLeft atomic.Bool
 
@@ -34,10 +38,14 @@ func newLock(ctx context.Context, locks *Locks, t term) *Lock {
 }
 
 func newHold(locks *Locks, lease *lease) *Lock {
-	work, endWork := context.WithCancelCause(lease.work)
-	l := &Lock{locks: locks, lease: lease, work: workContext{work, lease}, endWork: endWork}
-	l.leave = sync.OnceValues(func() (bool, error) { return lease.leave(l.failoverTimeout) })
-	return l
+	work, entry := lease.newWork()
+	return &Lock{locks: locks, lease: lease, work: workContext{work, lease}, workEntry: entry}
+}
+
+// leave calls lease.leave the first time, and returns the same results on later calls.
+func (l *Lock) leave() (isLast bool, err error) {
+	l.left.once.Do(func() { l.left.isLast, l.left.err = l.lease.leave(l.failoverTimeout) })
+	return l.left.isLast, l.left.err
 }
 
 // Token returns the fencing token, a number that is higher than the token of every earlier holder of this lock.
@@ -95,7 +103,7 @@ func (l *Lock) Release(ctx context.Context) error {
 }
 
 func (l *Lock) release(ctx context.Context) error {
-	defer l.endWork(errReleased) // Cancel the work's context as released, so that a later loss is not reported to the work.
+	defer l.lease.endWork(l.workEntry)
 	began, wasHeld, wasCancelled := time.Now(), l.Held(), ctx.Err() != nil
 	isLast, err := l.leave()
 	switch spent := time.Since(began); {

@@ -2,6 +2,7 @@ package redislock
 
 import (
 	"cmp"
+	"container/list"
 	"context"
 	"errors"
 	"fmt"
@@ -21,11 +22,9 @@ var (
 
 // A lease tracks and renews a granted lock until the lock is released, exported or lost.
 type lease struct {
-	session *session
-	ctx     context.Context // Carries the values of the caller's context, but is never cancelled.
-	// work is cancelled with the caller's context, or when the lease ends. In that case its cause is outcome.
-	work         context.Context
-	endWork      context.CancelCauseFunc
+	session      *session
+	ctx          context.Context // Carries the values of the caller's context, but is never cancelled.
+	caller       context.Context // The context of the acquisition, from which newWork derives.
 	renewals     context.Context // Cancelled when the lease no longer needs renewals.
 	stopRenewals context.CancelFunc
 	ended        chan struct{}
@@ -40,7 +39,8 @@ type lease struct {
 
 	mu    sync.Mutex
 	term  term
-	holds int // The number of Lock values that share this lease and are not released.
+	holds int       // The number of Lock values that share this lease and are not released.
+	works list.List // The context.CancelCauseFunc of each result of newWork that is still in use.
 	// outcome is nil while the lock is held. Then it is errReleased, ErrLost, or the error of a refused release.
 	outcome    error
 	isRenewing bool   // Whether a goroutine is running the scheduled renewal.
@@ -63,6 +63,7 @@ func newLease(ctx context.Context, s *session, t term) *lease {
 	l := &lease{
 		session:   s,
 		ctx:       context.WithoutCancel(ctx),
+		caller:    ctx,
 		ended:     make(chan struct{}),
 		released:  make(chan struct{}),
 		holdUntil: time.Now().Add(t.minHold),
@@ -71,7 +72,6 @@ func newLease(ctx context.Context, s *session, t term) *lease {
 		term:      t,
 		holds:     1,
 	}
-	l.work, l.endWork = context.WithCancelCause(ctx)
 	l.renewals, l.stopRenewals = context.WithCancel(l.ctx)
 	l.job.run = l.tick
 	l.mu.Lock()
@@ -81,6 +81,25 @@ func newLease(ctx context.Context, s *session, t term) *lease {
 		s.memory.OnLockRevoked(t.token, l.deny)
 	}
 	return l
+}
+
+// newWork returns the context for the work of one hold. It is cancelled with the caller's context, by endWork, or when
+// the lease ends. In that case its cause is outcome.
+func (l *lease) newWork() (_ context.Context, entry *list.Element) {
+	work, cancel := context.WithCancelCause(l.caller)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.outcome != nil {
+		cancel(l.outcome)
+	}
+	return work, l.works.PushBack(cancel)
+}
+
+// endWork cancels a context from newWork as released, so that a later loss is not reported to its work.
+func (l *lease) endWork(entry *list.Element) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.works.Remove(entry).(context.CancelCauseFunc)(errReleased)
 }
 
 // state checks the lease against the clock. It returns nil while the lock is held, and l.outcome afterwards.
@@ -242,6 +261,8 @@ func (l *lease) finish(outcome error) {
 	}
 	l.session.scheduler.cancel(&l.job)
 	l.stopRenewals()
-	l.endWork(outcome)
+	for entry := l.works.Front(); entry != nil; entry = entry.Next() {
+		entry.Value.(context.CancelCauseFunc)(outcome)
+	}
 	close(l.ended)
 }

@@ -9,26 +9,38 @@ func (l *lease) leave(patience time.Duration) (isLast bool, err error) {
 	if !isLast {
 		return false, err
 	}
-	finish := func(wasHeld bool, err error) {
-		l.settle(wasHeld, err)
-		close(l.released)
-	}
-	pauses := l.session.backoff()
-	switch rest := l.holdLeft(); {
-	case rest == 0:
+	rest := l.holdLeft()
+	var direct result
+	if rest == 0 {
 		l.stopRenewals()
-		switch r, isOver := l.releaseDirect(t); {
-		case isOver:
-			finish(decodeHeld(r))
-		case r.sent.IsZero():
-			l.startRelease(t, pauses, patience, finish)
-		default:
-			// Record only error replies. Hitting the short directTimeout does not mean that the server has failed.
-			if errorCode(r.err) != "" {
-				l.noteFailure(r.err)
-			}
-			time.AfterFunc(pauses.next()-time.Since(r.sent), func() { l.startRelease(t, pauses, patience, finish) })
+		var isOver bool
+		if direct, isOver = l.releaseDirect(t); isOver {
+			l.endRelease(decodeHeld(direct))
+			return true, nil
 		}
+	}
+	l.releaseInBackground(t, rest, direct, patience)
+	return true, nil
+}
+
+func (l *lease) endRelease(wasHeld bool, err error) {
+	l.settle(wasHeld, err)
+	close(l.released)
+}
+
+// releaseInBackground starts the release, of which direct is the failed first attempt, if there was one. rest is what
+// is left of the minimum hold.
+func (l *lease) releaseInBackground(t term, rest time.Duration, direct result, patience time.Duration) {
+	pauses := l.session.backoff()
+	switch {
+	case !direct.sent.IsZero():
+		// Record only error replies. Hitting the short directTimeout does not mean that the server has failed.
+		if errorCode(direct.err) != "" {
+			l.noteFailure(direct.err)
+		}
+		time.AfterFunc(pauses.next()-time.Since(direct.sent), func() { l.startRelease(t, pauses, patience, l.endRelease) })
+	case rest == 0:
+		l.startRelease(t, pauses, patience, l.endRelease)
 	case l.session.isQuorum():
 		// A quorum's nodes cannot shorten a lease to the rest of the minimum hold, so delay the release until that hold
 		// ends.
@@ -38,17 +50,16 @@ func (l *lease) leave(patience time.Duration) (isLast bool, err error) {
 			t.token = 0
 		}
 		time.AfterFunc(rest, func() { l.startRelease(t, pauses, 0, func(bool, error) {}) })
-		finish(true, nil)
+		l.endRelease(true, nil)
 	default:
 		go func() {
 			l.turn.take(l.ctx)
 			l.startRelease(t, pauses, patience, func(wasHeld bool, err error) {
 				l.turn.give()
-				finish(wasHeld, err)
+				l.endRelease(wasHeld, err)
 			})
 		}()
 	}
-	return true, nil
 }
 
 func (l *lease) endHold() (t term, isLast bool, err error) {

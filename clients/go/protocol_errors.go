@@ -72,6 +72,9 @@ func isClientClosed(err error) bool { return errors.Is(err, redis.ErrClosed) }
 
 // errorCode returns the first word of an error reply, and "" for any other error.
 func errorCode(err error) string {
+	if err == nil { // Every reply is classified several times, and nearly all are successes.
+		return ""
+	}
 	code, _, _ := strings.Cut(errorText(err), " ")
 	return code
 }
