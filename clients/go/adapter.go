@@ -151,6 +151,15 @@ func (a *clientAdapter) executePipeline(ctx context.Context, commands []command)
 	return results
 }
 
+// growStack is for the start of a new goroutine that will call go-redis. Such a stack would otherwise double several
+// times deep inside go-redis, where moving all its frames costs more than the command itself.
+//
+//go:noinline
+func growStack() {
+	var frame [12 << 10]byte // The runtime rounds this up to 16 KiB, the largest stack that it caches.
+	runtime.KeepAlive(&frame)
+}
+
 // arguments returns a copy of a command, because hooks may change arguments in place and a retry needs the original.
 func arguments(c command) []any { return append([]any(nil), c...) }
 

@@ -29,7 +29,10 @@ func (l *Lock) Guard(ctx context.Context, name string, keys []string, args ...an
 	attempt, cancel := context.WithTimeout(l.lease.ctx, attemptTimeout)
 	defer cancel()
 	done := make(chan result, 1)
-	go func() { done <- l.lease.session.transport.adapter.execute(attempt, []command{c})[0] }()
+	go func() {
+		growStack()
+		done <- l.lease.session.transport.adapter.execute(attempt, []command{c})[0]
+	}()
 	var r result
 	select {
 	case r = <-done:

@@ -99,7 +99,10 @@ func (m *MultiLock) release(ctx context.Context) (err error) {
 	locks := m.taken()
 	outcomes := make(chan error, len(locks))
 	for _, lock := range locks {
-		go func() { outcomes <- lock.release(ctx) }()
+		go func() {
+			growStack()
+			outcomes <- lock.release(ctx)
+		}()
 	}
 	for range locks {
 		if failure := <-outcomes; failure == ErrLost {

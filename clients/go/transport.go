@@ -237,6 +237,7 @@ func (s *server) take(batch []*request, p priority, size int) []*request {
 // run sends a batch and delivers its results. The requests fail after attemptTimeout, but the connection counts as
 // borrowed until go-redis returns. Otherwise an unresponsive server would use up the application's whole pool.
 func (t *transport) run(s *server, batch []*request, isMixed bool) {
+	growStack()
 	commands := make([]command, len(batch))
 	for i, r := range batch {
 		commands[i] = r.command
