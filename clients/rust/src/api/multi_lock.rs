@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use futures_util::future::{join, join_all};
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -210,6 +210,11 @@ impl MultiLock {
             let lease = guard.lease.clone();
             losses.push(async move { lease.lost().await });
             guards.insert(key.clone(), guard);
+            // A `FuturesUnordered` that has polled all of its futures wakes its task, and thereby
+            // another worker. So the new future gets its first poll here, without this task's waker.
+            if losses.next().now_or_never().is_some() {
+                return Err(Error::Lost);
+            }
         }
         guards.values().try_for_each(|guard| guard.lease.check())
     }
