@@ -1,4 +1,4 @@
-# Alerts on the figures that redis-lock.lua exports. "When" and "why" are in docs/operate/monitoring.md.
+# Alerts on the figures that redis-lock.lua exports. docs/operate/monitoring.md has further steps.
 groups:
   - name: redis-lock
     rules:

@@ -30,11 +30,12 @@ def await_field(server: Installed, field: str) -> None:
 
 def blocks_that_set_up() -> list[tuple[str, str]]:
     """Each page's text, with its block that applies the plan and restarts."""
-    # setup.md links to best-effort.md for the warnings of a plan.
     shared = guide.text("best-effort.md")
+    # setup.md links to this step. The warning about SHUTDOWN SAVE must stand on each page.
+    (snapshot,) = re.findall("^If a warning asks for `BGSAVE`.*", shared, re.M)
     return [
         *(((ROOT / page).read_text(), steps(page)[1]) for page in PAGES),
-        (guide.text("setup.md") + shared, guide.block("setup.md", "setup --yes")),
+        (guide.text("setup.md") + snapshot, guide.block("setup.md", "setup --yes")),
         (shared, guide.block("best-effort.md", "setup --yes")),
     ]
 
