@@ -100,7 +100,9 @@ func (m *MultiLock) release(ctx context.Context) (err error) {
 	outcomes := make(chan error, len(locks))
 	for _, lock := range locks {
 		go func() {
-			growStack()
+			if len(locks) < maxConnections { // With more keys, most goroutines only wait for a shared pipeline.
+				growStack()
+			}
 			outcomes <- lock.release(ctx)
 		}()
 	}
