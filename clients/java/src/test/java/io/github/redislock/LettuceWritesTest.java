@@ -56,7 +56,9 @@ class LettuceWritesTest {
     private StatefulRedisConnection<String, String> connection;
     private Adapter adapter;
 
-    LettuceWritesTest() throws Exception {}
+    LettuceWritesTest() throws Exception {
+        // This constructor exists to declare the exception of the field initializer.
+    }
 
     private final class FlushCounter extends ChannelOutboundHandlerAdapter {
         @Override

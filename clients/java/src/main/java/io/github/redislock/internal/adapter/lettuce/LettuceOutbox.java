@@ -73,7 +73,7 @@ final class LettuceOutbox {
         try {
             requireNoTransaction();
             LettuceCommands.untyped(connection).dispatch(batch);
-        } catch (Throwable failure) {
+        } catch (Throwable failure) { // NOPMD: the event loop would hide it from the callers
             batch.forEach(command -> command.completeExceptionally(failure));
         }
     }
