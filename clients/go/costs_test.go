@@ -76,7 +76,7 @@ func TestTheTimerOfACancelledJobMovesNoOtherJob(t *testing.T) {
 }
 
 func TestAFreeLockAllocatesLittle(t *testing.T) {
-	const most = 40
+	const most = 42 // Two of them only under the race detector.
 	synctest.Test(t, func(t *testing.T) {
 		locks := new(freeServer).locks()
 		if count := testing.AllocsPerRun(100, func() { lockBriefly(t, locks) }); count > most {
