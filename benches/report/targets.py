@@ -16,15 +16,8 @@ BOUNDS = {
     "below": operator.lt,
 }
 
-# The least share of the fastest rival's rate for a free lock, and where the target is higher, by
-# package and number of callers.
-FREE_TARGET = 0.9
-HIGHER_FREE_TARGETS = {
-    "Python": {1: 0.95, 2: 1.0, 4: 1.0, 16: 1.0, 64: 1.0},
-    "Python asyncio": {1: 0.95, 2: 1.0, 4: 1.0},
-    "Node.js": {1: 1.0, 2: 1.0, 4: 1.0, 64: 1.0},
-    "Rust": {64: 1.0},
-}
+# The least share of the fastest rival's rate for a free lock, by number of callers.
+FREE_TARGETS = {1: 1.0, 2: 1.0, 4: 1.0, 16: 1.2, 64: 1.2}
 
 
 def judged(bound: str, limit: float, *values: float | Figure | None) -> list[str]:
@@ -47,7 +40,7 @@ def free(results: Results) -> str:
     found = {(one.package, one.workload): one for one in standings(results, FREE, "rate")}
 
     def cell(package: str, workload: str) -> str:
-        target = HIGHER_FREE_TARGETS.get(package, {}).get(FREE[workload], FREE_TARGET)
+        target = FREE_TARGETS[FREE[workload]]
         if not (own := found.get((package, workload))):
             return f"{target}, not measured"
         # Judge the figure that the users' table shows.
