@@ -264,6 +264,9 @@ impl ReplayCache {
                 .min(allowed)
                 .clamp(MIN_SLOTS, MAX_SLOTS);
             self.make_room(slots * SLOT_BYTES, now);
+            if let Some(last) = self.segments.front_mut() {
+                last.close();
+            }
             self.segments.push_front(Segment::new(slots, now));
         }
         let segment = self.segments.front_mut()?;

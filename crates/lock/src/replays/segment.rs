@@ -1,6 +1,9 @@
 //! A segment of the replay cache: the entries from one time interval, indexed by request and by hold.
 //!
 //! A segment is allocated once and dropped whole, so it never rehashes and its size is known.
+//!
+//! The indexes of a large segment fit no CPU cache. So the newest entries are searched one by one, which is where the
+//! release of a short hold finds its acquire. They are then indexed in a batch, whose cache misses overlap.
 
 use super::filter::BloomFilter;
 use crate::time::MonotonicMillis;
@@ -53,7 +56,14 @@ impl Entry {
     pub(super) fn value(self) -> u64 {
         self.packed >> KIND_BITS
     }
+
+    fn is_of_hold(self) -> bool {
+        matches!(self.kind(), EntryKind::Granted | EntryKind::Released)
+    }
 }
+
+/// How many entries are indexed at once. At least as many newer ones stay unindexed.
+const BATCH: usize = 64;
 
 /// The number of entries that a [`Position`] can address.
 pub(super) const POSITIONS: usize = 1 << (8 * size_of::<Position>());
@@ -123,6 +133,8 @@ pub(super) struct Segment {
     filter: BloomFilter,
     request_index: Index,
     hold_index: Index,
+    /// How many of the entries, from the oldest on, are in the indexes.
+    indexed: usize,
     pub(super) bytes: usize,
     pub(super) first_write: MonotonicMillis,
     pub(super) last_write: MonotonicMillis,
@@ -138,6 +150,7 @@ impl Segment {
             filter: BloomFilter::new(slots),
             request_index: Index(HashTable::with_capacity(capacity)),
             hold_index: Index(HashTable::with_capacity(capacity)),
+            indexed: 0,
             bytes: slots * SLOT_BYTES,
             first_write: now,
             last_write: now,
@@ -164,20 +177,29 @@ impl Segment {
             return None;
         }
         let position = self
-            .request_index
-            .find(&self.entries, request, |entry| entry.fingerprint)?;
+            .find_unindexed(|entry| entry.fingerprint == request)
+            .or_else(|| (self.request_index).find(&self.entries, request, |it| it.fingerprint))?;
         self.entries.get(position).copied()
     }
 
     /// The latest entry for `hold`, which is a fingerprint of a lock, an owner and a token.
     pub(super) fn find_by_hold(&self, hold: u64) -> Option<Entry> {
-        let position = self.hold_index.find(&self.entries, hold, Entry::value)?;
-        self.entries.get(position).copied()
+        self.entries.get(self.position_of_hold(hold)?).copied()
+    }
+
+    fn position_of_hold(&self, hold: u64) -> Option<usize> {
+        self.find_unindexed(|entry| entry.value() == hold && entry.is_of_hold())
+            .or_else(|| self.hold_index.find(&self.entries, hold, Entry::value))
+    }
+
+    fn find_unindexed(&self, is_match: impl FnMut(&Entry) -> bool) -> Option<usize> {
+        let unindexed = self.entries.get(self.indexed..)?;
+        Some(self.indexed + unindexed.iter().rposition(is_match)?)
     }
 
     /// Marks a hold as released. Returns false if this segment has no entry for it.
     pub(super) fn mark_released(&mut self, hold: u64) -> bool {
-        let position = self.hold_index.find(&self.entries, hold, Entry::value);
+        let position = self.position_of_hold(hold);
         let Some(entry) = position.and_then(|at| self.entries.get_mut(at)) else {
             return false;
         };
@@ -187,18 +209,29 @@ impl Segment {
 
     /// Adds `entry`, unless it equals the latest entry for its request. The segment must not be full.
     pub(super) fn push_unless_duplicate(&mut self, entry: Entry) {
-        if self.find_by_request(entry.fingerprint) != Some(entry)
-            && let Some(position) = Position::new(self.entries.len())
-        {
+        if self.find_by_request(entry.fingerprint) != Some(entry) {
             self.entries.push(entry);
             self.filter.insert(entry.fingerprint);
-            self.request_index
-                .insert(&self.entries, position, |entry| entry.fingerprint);
-            if matches!(entry.kind(), EntryKind::Granted | EntryKind::Released) {
-                self.hold_index
-                    .insert(&self.entries, position, Entry::value);
+            if self.len() == self.indexed + 2 * BATCH {
+                self.index_up_to(self.indexed + BATCH);
             }
         }
+    }
+
+    /// Call it when the segment takes no more entries, so that lookups need not search its newest ones.
+    pub(super) fn close(&mut self) {
+        self.index_up_to(self.len());
+    }
+
+    fn index_up_to(&mut self, end: usize) {
+        let entries = &self.entries;
+        for position in (self.indexed..end).filter_map(Position::new) {
+            (self.request_index).insert(entries, position, |entry| entry.fingerprint);
+            if (entries.get(position.get())).is_some_and(|entry| entry.is_of_hold()) {
+                self.hold_index.insert(entries, position, Entry::value);
+            }
+        }
+        self.indexed = end;
     }
 }
 
@@ -218,6 +251,34 @@ mod tests {
                 Some(entry(number))
             );
             assert_eq!(segment.find_by_hold(number), Some(entry(number)));
+        }
+    }
+
+    #[test]
+    fn latest_entry_is_found_before_and_after_it_is_indexed() {
+        let (request, hold) = (u64::MAX, 1 << 40);
+        for gap in [0, BATCH - 1, BATCH, 2 * BATCH - 1, 2 * BATCH] {
+            let mut segment = Segment::new(1 << 10, MonotonicMillis(0));
+            let mut others = (1..).map(|it| Entry::new(spread_bits(it), EntryKind::Granted, it));
+            for (kind, of_hold) in [
+                (EntryKind::Granted, EntryKind::Granted),
+                (EntryKind::Released, EntryKind::Released),
+                // Its value names no hold, although it equals one.
+                (EntryKind::GaveUp, EntryKind::Released),
+            ] {
+                segment.push_unless_duplicate(Entry::new(request, kind, hold));
+                for other in others.by_ref().take(gap + 1) {
+                    segment.push_unless_duplicate(other);
+                    let found = [segment.find_by_request(request), segment.find_by_hold(hold)];
+                    assert_eq!(
+                        found.map(|it| it.map(Entry::kind)),
+                        [Some(kind), Some(of_hold)]
+                    );
+                }
+            }
+            segment.close();
+            let found = segment.find_by_request(request).map(Entry::kind);
+            assert_eq!(found, Some(EntryKind::GaveUp));
         }
     }
 }
