@@ -4,6 +4,7 @@ use super::{LONG, STANDING, at, hold, keys, kill_and_start, list, new_store, sta
 use crate::image::PAGE;
 use crate::{Disk, Hold, Outlook, Sweep};
 use lock::failover::Standing;
+use lock::record::RequestId;
 use lock::time::MonotonicMillis;
 use std::sync::atomic::Ordering::SeqCst;
 
@@ -26,6 +27,48 @@ fn short_leases_write_only_a_header_that_they_make_untrue() {
     assert_eq!(kill_and_start(&store, at(1)).1.pause_ms, 30_000);
     store.grant(&hold(b"a", 100, 60_000), at(0));
     assert_eq!(kill_and_start(&store, at(1)).1.pause_ms, 60_000);
+}
+
+#[test]
+fn a_short_lease_that_is_released_before_the_writers_turn_changes_no_page() {
+    let store = new_store();
+    store.grant(&hold(b"held", 1, 30_000), at(0));
+    store.take_turn(at(0), false);
+    store.take_turn(at(0), false);
+    let before = store.disk().writes.load(SeqCst);
+    store.grant(&hold(b"a", 2, 30_000), at(0));
+    store.grant(&hold(b"a", 2, 29_000), at(0));
+    store.free(hold(b"a", 2, 0).lock, None);
+    store.take_turn(at(0), false);
+    assert_eq!(store.disk().writes.load(SeqCst), before);
+    assert_eq!(keys(&kill_and_start(&store, at(0)).0), ["held"]);
+}
+
+#[test]
+fn the_writers_turn_writes_each_short_lease_that_is_still_held() {
+    // More holds, and more bytes, than can wait for their slots.
+    for (count, key_len) in [(10, 8), (1_000, 8), (20, 10_000), (3, 50_000)] {
+        let names: Vec<_> = (1..=count).map(|it| format!("{it:0key_len$}")).collect();
+        let granted = names.iter().zip(1..).map(|(name, token)| {
+            let mut it = hold(name.as_bytes(), token, 30_000);
+            it.is_shared = token % 2 == 0;
+            it.record.hold_count = token % 5 + 1;
+            it.record.request_id = RequestId::new(b"id").filter(|_| token % 4 < 2);
+            it.lock.db = i32::from(token % 7 == 0);
+            it
+        });
+        let (released, held): (Vec<_>, _) = granted.partition(|it| it.record.token.get() % 3 == 0);
+        let store = new_store();
+        for it in held.iter().chain(&released) {
+            store.grant(it, at(0));
+        }
+        for it in &released {
+            store.free(it.lock, it.sharer());
+        }
+        store.take_turn(at(0), false);
+        let found = list(&kill_and_start(&store, at(0)).0, |it| held.contains(&it));
+        assert_eq!(found, vec![true; held.len()]);
+    }
 }
 
 #[test]
