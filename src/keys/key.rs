@@ -59,6 +59,14 @@ pub(super) fn read_state_and_drop_expired<'k>(
     }
 }
 
+/// Fails with `WRONGTYPE` if the key cannot be read as a lock.
+pub(super) fn check_type(key: &KeyView<'_>) -> Result<(), Refusal> {
+    match key.kind() {
+        Some(Kind::SortedSet) => share_set::check_is_share_set(key),
+        kind => read_exclusive(key, kind).map(drop),
+    }
+}
+
 /// Reads an exclusive lock from a string or hash key. Other types give `WRONGTYPE`.
 fn read_exclusive<'k>(key: &'k KeyView<'_>, kind: Option<Kind>) -> Result<LockState<'k>, Refusal> {
     let hold = match kind {

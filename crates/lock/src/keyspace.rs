@@ -45,6 +45,9 @@ pub trait Keyspace {
         now: UnixMillis,
     ) -> Result<LockState<'_>, Refusal>;
 
+    /// Fails if the key holds something other than a lock.
+    fn check_type(&mut self, lock: Lock<'_>) -> Result<(), Refusal>;
+
     /// Whether the current command can reliably read other locks' keys. In a cluster it cannot: newer servers look only
     /// in the command's own slot.
     fn can_read_other_keys(&self) -> bool {

@@ -122,6 +122,10 @@ impl Keyspace for MemoryKeyspace {
         }))
     }
 
+    fn check_type(&mut self, _: Lock<'_>) -> Result<(), Refusal> {
+        Ok(())
+    }
+
     fn is_string_key(&mut self, lock: Lock<'_>) -> bool {
         matches!(self.get(lock), Some(Value::Text(..)))
     }

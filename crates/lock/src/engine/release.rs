@@ -34,7 +34,7 @@ impl<C: Client> Engine<C> {
         owner: Owner<'_>,
         now: Now,
     ) -> Result<Vec<ReleaseOrRenewResult>, Refusal> {
-        check_key_types(keys, locks, owner, now)?;
+        check_key_types(keys, locks)?;
         self.steps_left = SLICE;
         let release = |lock: &Lock<'_>| self.release_in_slice(keys, *lock, owner, None, None, now);
         locks.iter().map(release).collect()

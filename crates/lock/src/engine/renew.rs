@@ -34,7 +34,7 @@ impl<C: Client> Engine<C> {
         now: Now,
         caller: &impl Caller<Client = C>,
     ) -> Result<Vec<ReleaseOrRenewResult>, Refusal> {
-        check_key_types(keys, locks, lease.owner, now)?;
+        check_key_types(keys, locks)?;
         self.steps_left = SLICE;
         let renew = |lock: &Lock<'_>| self.renew_in_slice(keys, *lock, lease, now, caller);
         locks.iter().map(renew).collect()
