@@ -3,12 +3,11 @@
 //! the requests.
 
 use std::collections::BTreeMap;
-use std::future::poll_fn;
 use std::mem;
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use redis::{Arg, Cmd, RedisError, RedisResult, Value};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
@@ -24,9 +23,7 @@ use crate::protocol::{
     ATTEMPT_TIMEOUT, CONNECT_TIMEOUT, LOOKUP_INTERVAL, MAX_IN_FLIGHT, hides_cause, is_transient,
     needs_lookup, no_reply,
 };
-use crate::runtime::{
-    has_workers, locked, share_woken_task, timeout_while_running, within, yield_once,
-};
+use crate::runtime::{locked, share_woken_task, timeout_while_running, within, yield_once};
 
 /// After this long without a reply, the package starts to diagnose the cause. It is half of
 /// `GRACE`, so that the diagnosis is ready even for a call that does not wait.
@@ -47,10 +44,6 @@ fn capacity(lane: Lane) -> usize {
 /// redis-rs has a channel of 50 requests, and a future that waits for room in it keeps that room
 /// until it is polled again.
 const MAX_INLINE: usize = 32;
-
-/// How many requests must be in flight before they share writes. Sharing may wake another worker,
-/// which costs as much as a write.
-const MIN_TO_SHARE_WRITES: usize = 8;
 
 /// Permission to have one request in flight.
 pub(crate) struct Permit {
@@ -84,8 +77,6 @@ pub(crate) struct Transport {
     pub(super) backlog: Backlog,
     lanes: Mutex<BTreeMap<(usize, Lane), Arc<Semaphore>>>,
     inline: Arc<Semaphore>,
-    /// One permit, which the task of [`Self::share_write`] holds.
-    sharing: Arc<Semaphore>,
     lookups: Mutex<Lookups>,
     outages: Mutex<BTreeMap<usize, Arc<Outage>>>,
 }
@@ -99,7 +90,6 @@ impl Transport {
             backlog: Backlog::default(),
             lanes: Mutex::default(),
             inline: Arc::new(Semaphore::new(MAX_INLINE)),
-            sharing: Arc::new(Semaphore::new(1)),
             lookups: Mutex::new(Lookups {
                 runtime: Handle::try_current().ok(),
                 ..Lookups::default()
@@ -153,14 +143,7 @@ impl Transport {
         let generation = locked(&self.lookups).generation;
         let server = permit.server;
         let began = Instant::now();
-        let (mut request, mut is_first_poll) = (self.adapter.send(command), true);
-        let mut request = poll_fn(|context| {
-            let reply = request.as_mut().poll(context);
-            if mem::take(&mut is_first_poll) {
-                self.share_write();
-            }
-            reply
-        });
+        let mut request = pin!(self.adapter.send(command));
         let reply = if let Some(reply) = timeout_while_running(SLOW_REPLY, &mut request).await {
             reply
         } else {
@@ -205,24 +188,6 @@ impl Transport {
             yield_once().await;
         }
         reply
-    }
-
-    /// Lets the callers that are ready share one write with the request that has just woken the
-    /// connection's task.
-    ///
-    /// A multi-threaded runtime runs a woken task next, so that task would write each request by
-    /// itself. Spawning another one moves it to the back of the worker's queue. The new task yields
-    /// to a place behind it, and until it ends, later requests need not spawn one.
-    fn share_write(&self) {
-        if MAX_INLINE - self.inline.available_permits() < MIN_TO_SHARE_WRITES {
-            return;
-        }
-        let runtime = Handle::current();
-        if has_workers(&runtime)
-            && let Ok(sharing) = self.sharing.clone().try_acquire_owned()
-        {
-            runtime.spawn(yield_once().map(|()| drop(sharing)));
-        }
     }
 
     /// Starts a lookup if the reply to a request of this `generation` calls for one. Returns the
