@@ -188,7 +188,9 @@ impl Segment {
     }
 
     fn position_of_hold(&self, hold: u64) -> Option<usize> {
-        self.find_unindexed(|entry| entry.value() == hold && entry.is_of_hold())
+        // The two kinds of a hold differ only in their lowest bit, so one comparison finds both.
+        let released = Entry::new(0, EntryKind::Released, hold).packed;
+        self.find_unindexed(|entry| entry.packed | 1 == released)
             .or_else(|| self.hold_index.find(&self.entries, hold, Entry::value))
     }
 
