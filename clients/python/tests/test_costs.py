@@ -168,6 +168,39 @@ def test_a_wait_that_has_ended_does_not_cut_the_next_one_short(reply_after: floa
     run_with_fake_time(main())
 
 
+def test_a_wait_ends_after_a_mocked_clock_has_gone_back(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def main() -> None:
+        runtime = FakeTimeRuntime()
+        event, began = runtime.event(), runtime.now()
+        with monkeypatch.context() as frozen:
+            frozen.setattr(asyncio.get_running_loop(), "time", lambda: began + 3600)
+            runtime.call_later(0, event.set)
+            await event.wait(1)
+        await runtime.sleep(1)
+        assert runtime.now() - began == pytest.approx(1)
+
+    run_with_fake_time(main())
+
+
+def test_waits_end_after_a_signal_has_interrupted_the_shared_timer(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def main() -> None:
+        runtime, loop = FakeTimeRuntime(), asyncio.get_running_loop()
+        began, waits = runtime.now(), asyncio.gather(runtime.sleep(1), runtime.sleep(2))
+        await asyncio.sleep(0)
+
+        def interrupt(*_: object, **__: object) -> None:
+            monkeypatch.undo()
+            raise TimeoutError
+
+        monkeypatch.setattr(loop, "call_at", interrupt)
+        await waits
+        assert runtime.now() - began == pytest.approx(2)
+
+    run_with_fake_time(main())
+
+
 def test_a_wait_ends_on_another_loop_than_that_of_its_session() -> None:
     async def new_runtime() -> FakeTimeRuntime:
         return FakeTimeRuntime()

@@ -31,24 +31,30 @@ class LateTimers:
         self._context = context
         # The waits that have no timer yet, each with its end on the loop's clock.
         self.pending: dict[TaskEvent, float] = {}
-        # A flag would stay set if a signal handler's exception made asyncio drop the callback.
-        self._due = -math.inf
+        # When the shared timer was set. A flag would stay set if that timer never fired: a signal
+        # handler's exception can make asyncio drop it, and a mocked clock can go back.
+        self._since = -math.inf
 
     def add(self, event: TaskEvent, seconds: float) -> None:
         now = self.loop.time()
         self.pending[event] = now + seconds
-        if now >= self._due:
+        if not 0 <= now - self._since < TIMER_DELAY:
             self.loop.call_later(TIMER_DELAY, self._set_all, context=self._context)
-            self._due = now + TIMER_DELAY
+            self._since = now
 
     def _set_all(self) -> None:
-        self._due, now = -math.inf, self.loop.time()
-        pending, self.pending = self.pending, {}
-        for event, end in pending.items():
-            if end <= now:
-                event.set()
-            else:
-                event.timer = self.loop.call_at(end, event.set, context=self._context)
+        try:
+            self._since, now = -math.inf, self.loop.time()
+            for event, end in self.pending.copy().items():
+                if end <= now:
+                    event.set()
+                else:
+                    event.timer = self.loop.call_at(end, event.set, context=self._context)
+                self.pending.pop(event, None)
+        finally:
+            # After a signal handler's exception, the remaining waits would never end.
+            if self.pending:
+                self.loop.call_soon(self._set_all, context=self._context)
 
 
 class TaskEvent:
