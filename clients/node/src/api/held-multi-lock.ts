@@ -5,18 +5,25 @@ import { readingClock } from "./signals.js";
 /** The `MultiLock` that the application gets. It has one lease for each key. */
 export class HeldMultiLock implements MultiLock {
   readonly tokens: ReadonlyMap<string, number>;
+  declare readonly signal: AbortSignal;
   readonly #leases: readonly Lease[];
   readonly #releaseTimeout: number | undefined;
-  readonly #controller = new AbortController();
-  #signal: AbortSignal | undefined;
   #released: Promise<boolean> | undefined;
 
   constructor(leases: readonly Lease[], releaseTimeout: number | undefined) {
     this.#leases = leases;
     this.#releaseTimeout = releaseTimeout;
     this.tokens = new Map(leases.map(({ holder, token }) => [holder.name, token]));
+    const controller = new AbortController();
+    let signal: AbortSignal | undefined;
+    // Make the signal on first use. A getter of the class would be missing from `{ ...lock }`.
+    Object.defineProperty(this, "signal", {
+      enumerable: true,
+      configurable: true,
+      get: () => (signal ??= readingClock(controller.signal, () => this.#check())),
+    });
     for (const lease of leases) {
-      const onLoss = () => this.#controller.abort(lease.loss);
+      const onLoss = () => controller.abort(lease.loss);
       lease.listeners = new Set([onLoss]);
       if (lease.isLost) onLoss();
     }
@@ -24,11 +31,6 @@ export class HeldMultiLock implements MultiLock {
 
   get held(): boolean {
     return !this.#released && this.#check();
-  }
-
-  get signal(): AbortSignal {
-    this.#signal ??= readingClock(this.#controller.signal, () => this.#check());
-    return this.#signal;
   }
 
   release(): Promise<boolean> {

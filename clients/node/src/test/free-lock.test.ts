@@ -123,6 +123,12 @@ test("several keys make their signal on first use, and it shows an earlier loss"
   assert.equal(lock.signal, lock.signal);
 });
 
+test("a copy or proxy of a lock on several keys has its signal", async (t) => {
+  const lock = await acquireAllIn(setUpCounts(t).session, ["a", "b"], {}, Infinity);
+  assert.equal({ ...lock }.signal, lock.signal);
+  assert.equal(new Proxy(lock, {}).signal, lock.signal);
+});
+
 test("ids stay whole and different across refills of their digits", () => {
   const ids = Array.from({ length: 2000 }, randomId);
   assert.equal(new Set(ids.filter((id) => /^[0-9a-f]{32}$/.test(id))).size, ids.length);
