@@ -16,6 +16,7 @@ from redis_lock_client import AsyncLock, Lock, MultiLock
 from redis_lock_client._adapter import direct
 from redis_lock_client._api import reentry
 from redis_lock_client._runtime import tasks
+from redis_lock_client._transport import lane
 from redis_lock_client.testing import MemoryServer
 from testkit import Server
 
@@ -24,6 +25,8 @@ from testkit import Server
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Keeps a busy machine from handing a request to a worker."""
     monkeypatch.setattr(direct, "DIRECT_WAIT", 1.0)
+    # A slow reply takes one more step than a quick one.
+    monkeypatch.setattr(lane, "NEAR", 1.0)
 
 
 def calls_of(lock: Callable[[], Lock | MultiLock]) -> collections.Counter[str]:
