@@ -4,10 +4,11 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.redislock.internal.adapter.Adapter;
-import io.github.redislock.internal.adapter.Attempt;
 import io.github.redislock.internal.adapter.lettuce.LettuceAdapter;
 import io.github.redislock.internal.protocol.Request;
 import io.github.redislock.internal.runtime.Scheduler;
+import io.github.redislock.internal.transport.Caller;
+import io.github.redislock.internal.transport.Transport;
 import io.lettuce.core.RedisClient;
 import io.lettuce.core.RedisURI;
 import io.lettuce.core.api.StatefulRedisConnection;
@@ -35,7 +36,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
 
-/** Requests that meet on a connection of Lettuce share a write. */
+/** Blocking calls that meet on a connection of Lettuce share a write. */
 @Timeout(120)
 class LettuceWritesTest {
     private final ServerProcess server = new ServerProcess();
@@ -55,6 +56,7 @@ class LettuceWritesTest {
     private RedisClient client;
     private StatefulRedisConnection<String, String> connection;
     private Adapter adapter;
+    private Transport transport;
 
     LettuceWritesTest() throws Exception {
         // This constructor exists to declare the exception of the field initializer.
@@ -94,6 +96,19 @@ class LettuceWritesTest {
                     return early.thenCombine(release("k"), List::of);
                 });
         assertEquals(List.of(1L, 1L), exists.get());
+    }
+
+    @Test
+    void theApplicationsLaterCommandDoesNotPassAnAsynchronousRelease() throws Exception {
+        connect();
+        server.call("LOCK.ACQUIRE k owner 600000");
+        var exists =
+                whileTheEventLoopIsBusy(() -> {
+                    release("first");
+                    release("k", Caller.NONE);
+                    return connection.async().exists("k");
+                });
+        assertEquals(0L, exists.get());
     }
 
     @Test
@@ -153,6 +168,7 @@ class LettuceWritesTest {
         Stream.of(listeners).forEach(client::addListener);
         connection = client.connect();
         adapter = LettuceAdapter.of(connection, client::connectPubSub);
+        transport = new Transport(adapter, Scheduler.SYSTEM);
         flushes.set(0);
     }
 
@@ -172,9 +188,11 @@ class LettuceWritesTest {
     }
 
     private CompletableFuture<Object> release(String name) {
+        return release(name, transport.newCaller());
+    }
+
+    private CompletableFuture<Object> release(String name, Caller caller) {
         Request request = Request.release(adapter.encode(name), "owner", OptionalLong.empty());
-        Attempt attempt = new Attempt(request, Scheduler.SYSTEM);
-        adapter.route(request.key()).send(List.of(attempt));
-        return attempt.outcome;
+        return transport.send(request, caller).outcome;
     }
 }

@@ -43,6 +43,9 @@ public final class Attempt {
     /** Brief work that {@link Adapter.Server#sendDirect} may do before it waits for the reply. */
     public Runnable whileInFlight = () -> {};
 
+    /** Whether the request belongs to a blocking call, whose thread does nothing else meanwhile. */
+    public boolean isAwaited;
+
     private final Scheduler scheduler;
     private State state = State.QUEUED;
     private long sentAt;

@@ -18,6 +18,9 @@ import java.util.function.Supplier;
 /**
  * Lets concurrent requests on one connection share a write, where Lettuce makes a system call for
  * each. They gather only for as long as the event loop takes to get to them.
+ *
+ * <p>Only blocking calls gather. The thread that makes any other call goes on, and may send a
+ * command, flush or close the connection. Lettuce must have the request before that.
  */
 final class LettuceOutbox {
     final StatefulConnection<String, ?> connection;
@@ -38,12 +41,13 @@ final class LettuceOutbox {
     void send(List<Attempt> attempts) {
         requireNoTransaction();
         for (Attempt attempt : attempts) {
-            commands.dispatch(attempt, this::add).whenComplete(attempt::complete);
+            commands.dispatch(attempt, command -> add(command, attempt.isAwaited))
+                    .whenComplete(attempt::complete);
         }
     }
 
-    private void add(AsyncCommand<String, Object, Object> command) {
-        Optional<Executor> loop = last.isDone() ? Optional.empty() : eventLoop.get();
+    private void add(AsyncCommand<String, Object, Object> command, boolean mayGather) {
+        Optional<Executor> loop = mayGather && !last.isDone() ? eventLoop.get() : Optional.empty();
         last = command;
         if (loop.isEmpty()) {
             LettuceCommands.untyped(connection).dispatch(command);
