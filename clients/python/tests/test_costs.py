@@ -1,6 +1,5 @@
 """Counts the work that a free lock takes, and tests the shortcuts that keep it low."""
 
-import asyncio
 import collections
 import sys
 from collections.abc import Callable
@@ -10,12 +9,10 @@ from typing import Any
 import pytest
 import redis
 import redis.asyncio
-from scripted import FakeTimeRuntime, run_with_fake_time
 
-from redis_lock_client import AsyncLock, Lock, MultiLock
+from redis_lock_client import Lock, MultiLock
 from redis_lock_client._adapter import direct
 from redis_lock_client._api import reentry
-from redis_lock_client._runtime import tasks
 from redis_lock_client._transport import lane
 from redis_lock_client.testing import MemoryServer
 from testkit import Server
@@ -118,94 +115,3 @@ def test_released_reentrant_locks_leave_few_entries() -> None:
     table = reentry._table.get()
     assert table
     assert len(table.leases) < 10
-
-
-def test_a_free_asyncio_lock_sets_no_timer_of_its_own(
-    server: Server, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def main() -> None:
-        client, loop = redis.asyncio.Redis(port=server.port), asyncio.get_running_loop()
-        call_at, timers = loop.call_at, []
-
-        def counting(when: float, callback: Any, *arguments: Any, **options: Any) -> object:
-            timers.append(getattr(callback, "__qualname__", ""))
-            return call_at(when, callback, *arguments, **options)
-
-        monkeypatch.setattr(loop, "call_at", counting)
-        for _ in range(20):
-            async with AsyncLock(client, "k", ttl=59):
-                pass
-        assert (timers.count("LateTimers._set_all"), timers.count("TaskEvent.set")) == (1, 0)
-
-    monkeypatch.setattr(tasks, "TIMER_DELAY", 40.0)
-    asyncio.run(main())
-
-
-def test_waits_that_share_a_timer_end_on_time() -> None:
-    async def wait(runtime: FakeTimeRuntime, start: float, seconds: float) -> float:
-        await asyncio.sleep(start)
-        began = runtime.now()
-        await runtime.sleep(seconds)
-        return float(runtime.now() - began)
-
-    async def main() -> None:
-        runtime = FakeTimeRuntime()
-        waits = [(start, seconds) for start in (0, 0.03, 0.05, 1) for seconds in (0.01, 0.05, 2)]
-        lasted = await asyncio.gather(*(wait(runtime, *each) for each in waits))
-        assert lasted == pytest.approx([seconds for _, seconds in waits])
-
-    run_with_fake_time(main())
-
-
-@pytest.mark.parametrize("reply_after", [0.01, 0.1])
-def test_a_wait_that_has_ended_does_not_cut_the_next_one_short(reply_after: float) -> None:
-    async def main() -> None:
-        runtime = FakeTimeRuntime()
-        event, began = runtime.event(), runtime.now()
-        runtime.call_later(reply_after, event.set)
-        await event.wait(1)
-        await asyncio.sleep(2)
-        await event.wait(5)
-        assert runtime.now() - began == pytest.approx(reply_after + 7)
-
-    run_with_fake_time(main())
-
-
-def test_a_wait_ends_after_a_mocked_clock_has_gone_back(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def main() -> None:
-        runtime = FakeTimeRuntime()
-        event, began = runtime.event(), runtime.now()
-        with monkeypatch.context() as frozen:
-            frozen.setattr(asyncio.get_running_loop(), "time", lambda: began + 3600)
-            runtime.call_later(0, event.set)
-            await event.wait(1)
-        await runtime.sleep(1)
-        assert runtime.now() - began == pytest.approx(1)
-
-    run_with_fake_time(main())
-
-
-def test_waits_end_after_a_signal_has_interrupted_the_shared_timer(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    async def main() -> None:
-        runtime, loop = FakeTimeRuntime(), asyncio.get_running_loop()
-        began, waits = runtime.now(), asyncio.gather(runtime.sleep(1), runtime.sleep(2))
-        await asyncio.sleep(0)
-
-        def interrupt(*_: object, **__: object) -> None:
-            monkeypatch.undo()
-            raise TimeoutError
-
-        monkeypatch.setattr(loop, "call_at", interrupt)
-        await waits
-        assert runtime.now() - began == pytest.approx(2)
-
-    run_with_fake_time(main())
-
-
-def test_a_wait_ends_on_another_loop_than_that_of_its_session() -> None:
-    async def new_runtime() -> FakeTimeRuntime:
-        return FakeTimeRuntime()
-
-    run_with_fake_time(run_with_fake_time(new_runtime()).sleep(1))

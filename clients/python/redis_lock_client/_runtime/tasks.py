@@ -16,51 +16,10 @@ from .base import Job, Runtime
 # A signal handler's exception can make asyncio drop a task's first step. If a job has not started
 # after this many seconds, `start` creates another task for it.
 START_TIMEOUT = 10.0
-# A wait may last this many seconds before it gets a timer of its own.
-TIMER_DELAY = 0.05
-
-
-class LateTimers:
-    """Sets the timers of waits late, because most waits end with a reply long before their limit.
-
-    Until then, all waits share one timer.
-    """
-
-    def __init__(self, loop: asyncio.AbstractEventLoop, context: Context) -> None:
-        self.loop = loop
-        self._context = context
-        # The waits that have no timer yet, each with its end on the loop's clock.
-        self.pending: dict[TaskEvent, float] = {}
-        # When the shared timer was set. A flag would stay set if that timer never fired: a signal
-        # handler's exception can make asyncio drop it, and a mocked clock can go back.
-        self._since = -math.inf
-
-    def add(self, event: TaskEvent, seconds: float) -> None:
-        now = self.loop.time()
-        self.pending[event] = now + seconds
-        if not 0 <= now - self._since < TIMER_DELAY:
-            self.loop.call_later(TIMER_DELAY, self._set_all, context=self._context)
-            self._since = now
-
-    def _set_all(self) -> None:
-        try:
-            self._since, now = -math.inf, self.loop.time()
-            for event, end in self.pending.copy().items():
-                if end <= now:
-                    event.set()
-                else:
-                    event.timer = self.loop.call_at(end, event.set, context=self._context)
-                self.pending.pop(event, None)
-        finally:
-            # After a signal handler's exception, the remaining waits would never end.
-            if self.pending:
-                self.loop.call_soon(self._set_all, context=self._context)
 
 
 class TaskEvent:
-    def __init__(self, timers: LateTimers) -> None:
-        self.timer: asyncio.TimerHandle | None = None
-        self._timers = timers
+    def __init__(self) -> None:
         self._is_set = False
         self._waiter: asyncio.Future[None] | None = None
 
@@ -73,17 +32,12 @@ class TaskEvent:
         if not self._is_set:
             loop = asyncio.get_running_loop()
             self._waiter = loop.create_future()
-            if seconds < TIMER_DELAY or loop is not self._timers.loop:
-                self.timer = loop.call_later(seconds, self.set) if seconds < math.inf else None
-            elif seconds < math.inf:
-                self._timers.add(self, seconds)
+            timer = loop.call_later(seconds, self.set) if seconds < math.inf else None
             try:
                 await self._waiter
             finally:
-                self._timers.pending.pop(self, None)
-                if self.timer:
-                    self.timer.cancel()
-                    self.timer = None
+                if timer:
+                    timer.cancel()
         self._is_set = False
 
 
@@ -96,7 +50,6 @@ class AsyncioRuntime(Runtime):
         # Background work serves all callers, so it must not inherit the context variables of any
         # one of them.
         self._context = Context()
-        self._timers = LateTimers(self._loop, self._context)
         self._starting: dict[Job, tuple[asyncio.Task[None], float]] = {}
         # The event loop itself does not keep a task alive.
         self._tasks: dict[asyncio.Task[None], Job] = {}
@@ -127,7 +80,7 @@ class AsyncioRuntime(Runtime):
         return True
 
     def event(self) -> TaskEvent:
-        return TaskEvent(self._timers)
+        return TaskEvent()
 
     def start(self, job: Job) -> None:
         starting, now = self._starting.get(job), self.now()
