@@ -7,9 +7,11 @@ use testkit::{Flavour, Reply, Server, free_port, on_every_server, wait_until};
 use crate::pages::Page;
 
 /// Pairs of a setup command and a command that must then fail. They run in order on one server.
-const MISTAKES: [(&str, &str); 12] = [
+const MISTAKES: [(&str, &str); 14] = [
+    ("PING", "LOCK.ACQUIRE k alice"),
     ("PING", "LOCK.ACQUIRE k alice 30s"),
     ("PING", "LOCK.ACQUIRE k alice 0"),
+    ("PING", "LOCK.ACQUIRE k alice 1000 BLOCK"),
     ("PING", "LOCK.GUARD k 5 SET x 1"),
     ("PING", "LOCK.ACQUIRE k alice 1000 NX"),
     ("PING", "LOCK.ACQUIRE k alice 600001"),
