@@ -72,6 +72,14 @@ fn the_writers_turn_writes_each_short_lease_that_is_still_held() {
 }
 
 #[test]
+fn a_new_short_lease_keeps_its_flag() {
+    let (store, mut flagged) = (new_store(), hold(b"a", 1, 30_000));
+    flagged.lacks_data = true;
+    store.grant(&flagged, at(0));
+    assert!(store.lacks_data(flagged.lock, None, flagged.record.token));
+}
+
+#[test]
 fn many_long_leases_of_one_command_cost_one_write() {
     let store = new_store();
     for token in 1..=200_u64 {
