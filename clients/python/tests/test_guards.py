@@ -8,6 +8,8 @@ import redis
 import redis.asyncio
 
 from redis_lock_client import AsyncLock, Lock, LockLost
+from redis_lock_client._adapter import direct
+from redis_lock_client._transport.lane import Lane
 from testkit.proxy import Proxy
 
 
@@ -39,6 +41,81 @@ def test_the_first_write_after_a_restart_runs(server, holding):
             assert await guard("INCR", "n") == 2
 
     asyncio.run(main())
+
+
+@kinds
+def test_a_write_notices_a_closed_connection_before_the_event_loop_does(server, holding):
+    async def main():
+        async with holding(server.port) as guard:
+            assert await guard("INCR", "n") == 1
+            assert server.call("CLIENT", "KILL", "TYPE", "normal")
+            assert await guard("INCR", "n") == 2
+
+    asyncio.run(main())
+
+
+@pytest.fixture
+def workers(monkeypatch):
+    """Records the requests that a worker sends, or whose reply it reads."""
+    done = []
+    take_batch, finish_loan = Lane._take_batch, Lane._finish_loan
+
+    def taking(self):
+        batch = take_batch(self)
+        done.extend(each.command for each in batch)
+        return batch
+
+    def finishing(self, loan, outcomes):
+        done.append(loan.request.command)
+        return finish_loan(self, loan, outcomes)
+
+    monkeypatch.setattr(Lane, "_take_batch", taking)
+    monkeypatch.setattr(Lane, "_finish_loan", finishing)
+    # Keep a busy machine from handing a request to a worker.
+    monkeypatch.setattr(direct, "DIRECT_WAIT", 1.5)
+    return done
+
+
+@kinds
+def test_short_writes_need_no_worker(server, holding, workers):
+    async def main():
+        async with holding(server.port) as guard:
+            for number in range(1, 11):
+                assert await guard("INCR", "counted") == number
+                assert await guard("SET", "counted", number) == b"OK"
+                assert await guard("SET", "counted", 0, "NX") is None
+
+    asyncio.run(main())
+    # The timer that asyncio's requests share may hand over one.
+    assert len([each for each in workers if b"counted" in each]) <= 1
+
+
+@kinds
+@pytest.mark.parametrize("delay", [0, 0.1], ids=["near", "distant"])
+def test_every_kind_of_reply_reaches_its_own_caller(server, holding, delay):
+    long = ":1\r\n" * 100_000
+    server.call("SET", "long", long)
+
+    async def main():
+        async with holding(proxy.port) as guard:
+            proxy.delay, before = delay, server.info("stats")["total_connections_received"]
+            assert await guard("RPUSH", "list", "é", "", "+OK\r\n") == 3
+            assert await guard("LRANGE", "list", 0, -1) == ["é".encode(), b"", b"+OK\r\n"]
+            assert await guard("TYPE", "list") == b"list"
+            with pytest.raises(redis.ResponseError, match="WRONGTYPE"):
+                await guard("INCR", "list")
+            assert await guard("DECR", "n") == -1
+            proxy.delay = 0
+            assert await guard("GETDEL", "long") == long.encode()
+            assert await guard("SET", "long", long) == b"OK"
+            assert await guard("RPUSH", "list", *[""] * 50_000) == 50_003
+            assert server.info("stats")["total_connections_received"] == before
+
+    proxy = Proxy(server)
+    try:
+        asyncio.run(main())
+    finally:
+        proxy.stop()
 
 
 @kinds

@@ -126,7 +126,10 @@ class Connection(ABC):
     async def is_stale(self) -> bool:
         """Whether the server has closed this idle connection."""
         try:
-            return await self.poll(0) is not None
+            if await self.poll(0) is not None:
+                return True
+            # An event loop that was blocked has not read the end of the stream yet.
+            return self.direct is not None and self.direct.has_input()
         except Exception:
             return True
 

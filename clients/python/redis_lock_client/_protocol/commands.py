@@ -15,8 +15,8 @@ Command = tuple[bytes | str | int, ...]
 WITHDRAW: Command = (b"QUEUE", 0)
 
 SIMPLE = frozenset({"LOCK.ACQUIRE", "LOCK.RELEASE"})
-# If the key and the owner together have at most this many bytes, an idle socket accepts the request
-# without blocking.
+# If a request's key, owner and data have at most this many bytes, an idle socket accepts it without
+# blocking.
 SHORT = 2048
 
 # The encodings of one argument, and of the two commands of a free lock.
@@ -43,10 +43,16 @@ def _name_of_process(pid: int) -> str:
 
 
 def is_simple(command: Command) -> bool:
-    """Whether a command suits `pack` and the direct path: it is short, its strings are ASCII, and
-    its reply is one line.
-    """
-    return command[0] in SIMPLE and len(command[1]) + len(command[2]) <= SHORT  # type: ignore[arg-type]
+    """Whether a command suits `pack` and the direct path: it is short, and its `str`s are ASCII."""
+    if command[0] in SIMPLE:
+        return len(command[1]) + len(command[2]) <= SHORT  # type: ignore[arg-type]
+    # Count each word's frame too, since a command can have many empty ones.
+    sizes = (len(word) + len(_WORD) for word in command if isinstance(word, bytes))
+    return is_guard(command) and sum(sizes) <= SHORT
+
+
+def is_guard(command: Command) -> bool:
+    return command[0] == "LOCK.GUARD"
 
 
 def pack(command: tuple[Any, ...]) -> bytes:
