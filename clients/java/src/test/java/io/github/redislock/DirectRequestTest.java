@@ -15,6 +15,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
 import redis.clients.jedis.Connection;
@@ -31,6 +32,7 @@ import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import java.util.stream.IntStream;
 
 /** With Jedis a caller sends its own request, and a thread of the package takes over if need be. */
 @Timeout(120)
@@ -135,6 +137,24 @@ class DirectRequestTest {
             call.call();
             assertEquals(0, sockets.callersWrites.get());
         }
+    }
+
+    @ParameterizedTest
+    @CsvSource({"2, 2", "3, 1", "20, 1"})
+    void theCallerReleasesTwoKeysItselfAndOfMoreOnlyTheFirst(int count, int callersReleases) {
+        connect();
+        List<String> keys = IntStream.range(0, count).mapToObj(number -> "k" + number).toList();
+        RedisMultiLock several = locks.getMultiLock(keys);
+        int most = 0;
+        // A reply that a busy machine delays leaves the next requests to a worker.
+        for (int round = 0; round < 50 || most < callersReleases && round < 2000; round++) {
+            several.lock();
+            sockets.callersWrites.set(0);
+            several.unlock();
+            most = Math.max(most, sockets.callersWrites.get());
+        }
+        assertEquals(callersReleases, most);
+        assertEquals(":0", server.call("DBSIZE"));
     }
 
     @Test

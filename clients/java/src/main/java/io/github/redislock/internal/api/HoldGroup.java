@@ -135,6 +135,7 @@ public final class HoldGroup {
 
     private static CompletableFuture<Void> releaseAll(List<Lease> leases, Caller caller) {
         leases.forEach(lease -> lease.observer().beforeCall());
+        caller.expectRequests(leases.size());
         return CompletableFuture.allOf(
                 leases.stream()
                         .map(lease -> lease.release(caller))

@@ -17,10 +17,11 @@ public final class Caller {
     private final Queue<Task> tasks = new ArrayDeque<>();
     private volatile boolean isPresent;
 
-    /** Null once the call has made a request. Only the thread itself can find itself here. */
-    private Thread thread;
+    private final Thread thread;
 
-    /** Only the thread itself uses this field. */
+    /** Only the thread itself uses this field and the next. */
+    private int directTurns = 1;
+
     Runnable duringDirectRequest = () -> {};
 
     Caller(Thread thread, boolean isPresent) {
@@ -35,15 +36,20 @@ public final class Caller {
         duringDirectRequest = work;
     }
 
+    /** Lets the thread send its second request too, if no further one would share a pipeline. */
+    public void expectRequests(int count) {
+        directTurns = count == 2 ? 2 : 1;
+    }
+
     /**
-     * Returns whether the current thread may wait a moment for a reply. It does so once in a call,
-     * so that such waits cannot add up, and the releases of several keys share a pipeline.
+     * Returns whether the current thread may wait a moment for a reply. It does so only at the
+     * start of a call, so that such waits cannot add up, and many releases share a pipeline.
      */
     boolean takeDirectTurn() {
-        if (thread != Thread.currentThread()) {
+        if (thread != Thread.currentThread() || directTurns == 0) {
             return false;
         }
-        thread = null;
+        directTurns--;
         // A pending interrupt would close a virtual thread's socket.
         return !Thread.currentThread().isInterrupted();
     }
