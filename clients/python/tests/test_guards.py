@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import redis
@@ -10,6 +11,7 @@ import redis.asyncio
 from redis_lock_client import AsyncLock, Lock, LockLost
 from redis_lock_client._adapter import direct
 from redis_lock_client._transport.lane import Lane
+from testkit import wait_until
 from testkit.proxy import Proxy
 
 
@@ -76,18 +78,55 @@ def workers(monkeypatch):
     return done
 
 
-@kinds
-def test_short_writes_need_no_worker(server, holding, workers):
-    async def main():
-        async with holding(server.port) as guard:
-            for number in range(1, 11):
-                assert await guard("INCR", "counted") == number
-                assert await guard("SET", "counted", number) == b"OK"
-                assert await guard("SET", "counted", 0, "NX") is None
+def test_short_writes_of_a_thread_need_no_worker(client, workers):
+    with Lock(client, "k") as lock:
+        # A worker sends a client's first write.
+        lock.guard("SET", "other", 0)
+        for number in range(1, 11):
+            assert lock.guard("INCR", "counted") == number
+            assert lock.guard("SET", "counted", number) == b"OK"
+            assert lock.guard("SET", "counted", 0, "NX") is None
+    assert not [each for each in workers if b"counted" in each]
 
-    asyncio.run(main())
-    # The timer that asyncio's requests share may hand over one.
-    assert len([each for each in workers if b"counted" in each]) <= 1
+
+def test_the_writes_of_one_turn_of_a_loop_keep_their_order(server):
+    async def main():
+        async with in_asyncio(proxy.port) as guard:
+            await guard("SET", "other", 0)
+            stall = proxy.stall(b"first")
+            writes = asyncio.gather(guard("RPUSH", "l", "first"), guard("RPUSH", "l", "second"))
+            await asyncio.to_thread(stall.wait)
+            # The second write is held back too, since it has the same connection.
+            await asyncio.wait([writes], timeout=0.2)
+            stall.end()
+            assert await writes == [1, 2]
+
+    proxy = Proxy(server)
+    try:
+        asyncio.run(main())
+    finally:
+        proxy.stop()
+
+
+def test_a_signal_during_one_write_fails_no_other(server, client, monkeypatch):
+    def interrupt(_):
+        # Queue the other write, and leave it to the worker that takes over this connection.
+        patch.setattr(Lane, "_start_if_needed", lambda _: None)
+        patch.setattr(direct.DirectSocket, "can_guard", lambda _: False)
+        writes.append(pool.submit(other.guard, "INCR", "other"))
+        wait_until("it is queued", lambda: writes[0].done() or any(x.has_requests for x in lanes))
+        raise KeyboardInterrupt
+
+    writes = []
+    with Lock(client, "a") as lock, Lock(client, "b") as other, ThreadPoolExecutor(1) as pool:
+        lock.guard("SET", "n", 0)
+        lanes = lock._session().transport._own_lanes
+        with monkeypatch.context() as patch:
+            patch.setattr(direct.DirectSocket, "_peek", interrupt)
+            with pytest.raises(KeyboardInterrupt):
+                lock.guard("INCR", "n")
+            assert writes[0].result() == 1
+    assert server.call("MGET", "n", "other") == [b"1", b"1"]
 
 
 @kinds

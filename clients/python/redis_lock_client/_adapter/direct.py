@@ -41,9 +41,9 @@ class Direct(ABC):
     def has_input(self) -> bool:
         """Whether the socket has unread data, or the server has closed it."""
 
+    @abstractmethod
     def can_guard(self) -> bool:
         """Whether a guarded write, which is never repeated, may be sent now."""
-        return not self.has_input()
 
     @abstractmethod
     def ask(self, command: Command, seconds: float, on_reply: Callable[[object], None]) -> None:
@@ -97,7 +97,7 @@ class DirectSocket(Direct):
 
     def can_guard(self) -> bool:
         # A TLS socket cannot peek.
-        return type(self._socket).__module__ == "socket" and super().can_guard()
+        return type(self._socket).__module__ == "socket" and not self.has_input()
 
     def ask(self, command: Command, seconds: float, on_reply: Callable[[object], None]) -> None:
         if self._blocks:
@@ -219,6 +219,11 @@ class DirectStream(Direct):
         poller = select.poll()
         poller.register(self._transport.get_extra_info("socket"), select.POLLIN)
         return bool(poller.poll(0))
+
+    def can_guard(self) -> bool:
+        # The writes and the release that tasks start in one turn of the loop keep their order only
+        # in a worker's pipeline.
+        return False
 
     def ask(self, command: Command, seconds: float, on_reply: Callable[[object], None]) -> None:
         self._tap.on_reply = on_reply

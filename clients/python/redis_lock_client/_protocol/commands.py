@@ -43,9 +43,14 @@ def _name_of_process(pid: int) -> str:
 
 
 def is_simple(command: Command) -> bool:
-    """Whether a command suits `pack` and the direct path: it is short, and its `str`s are ASCII."""
-    if command[0] in SIMPLE:
-        return len(command[1]) + len(command[2]) <= SHORT  # type: ignore[arg-type]
+    """Whether a command suits `pack` and the direct path: it is short, its strings are ASCII, and
+    its reply is one line.
+    """
+    return command[0] in SIMPLE and len(command[1]) + len(command[2]) <= SHORT  # type: ignore[arg-type]
+
+
+def is_short_guard(command: Command) -> bool:
+    """Whether a command is a guarded write that suits `pack` and the direct path."""
     # Count each word's frame too, since a command can have many empty ones.
     sizes = (len(word) + len(_WORD) for word in command if isinstance(word, bytes))
     return is_guard(command) and sum(sizes) <= SHORT
@@ -56,7 +61,7 @@ def is_guard(command: Command) -> bool:
 
 
 def pack(command: tuple[Any, ...]) -> bytes:
-    """Encodes a command for which `is_simple` holds.
+    """Encodes a command for which `is_simple` or `is_short_guard` holds.
 
     This is several times as fast as the libraries' encoders.
     """

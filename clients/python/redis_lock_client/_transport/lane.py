@@ -241,6 +241,11 @@ class Lane:
         try:
             self._start_if_needed()
             reply = await loan.direct.finish()
+        except InterruptedError as error:
+            # A signal has spoiled only this connection. The queue must go on, because a guarded
+            # write that failed with it would not be repeated.
+            outcomes += [(request, error) for request in batch]
+            await loan.sender.close()
         except BaseException as error:
             await self._fail(loan.sender, batch, error, outcomes)
         else:
