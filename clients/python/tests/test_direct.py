@@ -204,7 +204,7 @@ def test_a_reply_that_is_left_to_a_worker_does_not_make_a_server_near(server, cl
     assert not lock.try_acquire()
     monkeypatch.setattr(lane, "NEAR", math.inf)
     replies = [direct.UNREAD]
-    monkeypatch.setattr(direct, "_short_reply", lambda line: replies.pop() if replies else None)
+    monkeypatch.setattr(direct, "_number_or_nil", lambda line: replies.pop() if replies else None)
     assert not lock.try_acquire()
     assert not lock._session().transport._own_lanes[0]._is_near
 

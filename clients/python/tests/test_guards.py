@@ -7,9 +7,11 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import redis
 import redis.asyncio
+from warm_up import open_one_connection
 
 from redis_lock_client import AsyncLock, Lock, LockLost
-from redis_lock_client._adapter import direct
+from redis_lock_client._adapter.connection import Connection
+from redis_lock_client._adapter.direct import DirectSocket
 from redis_lock_client._transport.lane import Lane
 from testkit import wait_until
 from testkit.proxy import Proxy
@@ -56,37 +58,16 @@ def test_a_write_notices_a_closed_connection_before_the_event_loop_does(server, 
     asyncio.run(main())
 
 
-@pytest.fixture
-def workers(monkeypatch):
-    """Records the requests that a worker sends, or whose reply it reads."""
-    done = []
-    take_batch, finish_loan = Lane._take_batch, Lane._finish_loan
+@kinds
+def test_the_check_for_a_closed_connection_is_one_poll(server, holding, monkeypatch):
+    async def main():
+        async with holding(server.port) as guard:
+            monkeypatch.setattr(Connection, "poll", lambda *_: polls.append(1))
+            assert await guard("INCR", "n") == 1
 
-    def taking(self):
-        batch = take_batch(self)
-        done.extend(each.command for each in batch)
-        return batch
-
-    def finishing(self, loan, outcomes):
-        done.append(loan.request.command)
-        return finish_loan(self, loan, outcomes)
-
-    monkeypatch.setattr(Lane, "_take_batch", taking)
-    monkeypatch.setattr(Lane, "_finish_loan", finishing)
-    # Keep a busy machine from handing a request to a worker.
-    monkeypatch.setattr(direct, "DIRECT_WAIT", 1.5)
-    return done
-
-
-def test_short_writes_of_a_thread_need_no_worker(client, workers):
-    with Lock(client, "k") as lock:
-        # A worker sends a client's first write.
-        lock.guard("SET", "other", 0)
-        for number in range(1, 11):
-            assert lock.guard("INCR", "counted") == number
-            assert lock.guard("SET", "counted", number) == b"OK"
-            assert lock.guard("SET", "counted", 0, "NX") is None
-    assert not [each for each in workers if b"counted" in each]
+    polls = []
+    asyncio.run(main())
+    assert not polls
 
 
 def test_the_writes_of_one_turn_of_a_loop_keep_their_order(server):
@@ -108,53 +89,30 @@ def test_the_writes_of_one_turn_of_a_loop_keep_their_order(server):
         proxy.stop()
 
 
-def test_a_signal_during_one_write_fails_no_other(server, client, monkeypatch):
-    def interrupt(_):
-        # Queue the other write, and leave it to the worker that takes over this connection.
+def test_a_signal_during_an_acquisition_fails_no_queued_write(server, client, monkeypatch):
+    def interrupt(*_):
+        # Queue the write, and leave it to the worker that takes over this connection.
         patch.setattr(Lane, "_start_if_needed", lambda _: None)
-        patch.setattr(direct.DirectSocket, "can_guard", lambda _: False)
-        writes.append(pool.submit(other.guard, "INCR", "other"))
-        wait_until("it is queued", lambda: writes[0].done() or any(x.has_requests for x in lanes))
+        writes.append(pool.submit(held.guard, "INCR", "n"))
+        wait_until("it is queued", lambda: any(lane.has_requests for lane in lanes))
         raise KeyboardInterrupt
 
+    def finish(self, finish=DirectSocket.finish):
+        patch.undo()
+        return finish(self)
+
     writes = []
-    with Lock(client, "a") as lock, Lock(client, "b") as other, ThreadPoolExecutor(1) as pool:
-        lock.guard("SET", "n", 0)
-        lanes = lock._session().transport._own_lanes
+    # Keep a busy machine from handing a request to a worker.
+    monkeypatch.setattr("redis_lock_client._adapter.direct.DIRECT_WAIT", 1.0)
+    open_one_connection(client)
+    with Lock(client, "held") as held, ThreadPoolExecutor(1) as pool:
+        lanes = held._session().transport._own_lanes
         with monkeypatch.context() as patch:
-            patch.setattr(direct.DirectSocket, "_peek", interrupt)
+            patch.setattr(DirectSocket, "ask", interrupt)
+            patch.setattr(DirectSocket, "finish", finish)
             with pytest.raises(KeyboardInterrupt):
-                lock.guard("INCR", "n")
+                Lock(client, "other").acquire()
             assert writes[0].result() == 1
-    assert server.call("MGET", "n", "other") == [b"1", b"1"]
-
-
-@kinds
-@pytest.mark.parametrize("delay", [0, 0.1], ids=["near", "distant"])
-def test_every_kind_of_reply_reaches_its_own_caller(server, holding, delay):
-    long = ":1\r\n" * 100_000
-    server.call("SET", "long", long)
-
-    async def main():
-        async with holding(proxy.port) as guard:
-            proxy.delay, before = delay, server.info("stats")["total_connections_received"]
-            assert await guard("RPUSH", "list", "é", "", "+OK\r\n") == 3
-            assert await guard("LRANGE", "list", 0, -1) == ["é".encode(), b"", b"+OK\r\n"]
-            assert await guard("TYPE", "list") == b"list"
-            with pytest.raises(redis.ResponseError, match="WRONGTYPE"):
-                await guard("INCR", "list")
-            assert await guard("DECR", "n") == -1
-            proxy.delay = 0
-            assert await guard("GETDEL", "long") == long.encode()
-            assert await guard("SET", "long", long) == b"OK"
-            assert await guard("RPUSH", "list", *[""] * 50_000) == 50_003
-            assert server.info("stats")["total_connections_received"] == before
-
-    proxy = Proxy(server)
-    try:
-        asyncio.run(main())
-    finally:
-        proxy.stop()
 
 
 @kinds

@@ -286,9 +286,9 @@ def sent_directly(monkeypatch):
     requests = []
     for kind in DirectSocket, DirectStream:
 
-        def recording(direct, command, *others, ask=kind.ask):
-            requests.append(command)
-            ask(direct, command, *others)
+        def recording(direct, packed, *others, ask=kind.ask):
+            requests.append(packed)
+            ask(direct, packed, *others)
 
         monkeypatch.setattr(kind, "ask", recording)
     return requests
@@ -315,4 +315,4 @@ def test_case_on_the_path_for_a_free_lock(kind, new_client, case, sent_directly,
     monkeypatch.setattr(select, "poll", Poll)
     monkeypatch.setattr("redis_lock_client._transport.lane.NEAR", math.inf)
     run_case(kind, case, new_client, is_warm=True)
-    assert [each for each in sent_directly if "LOCK.ACQUIRE" in each and b"first" not in each]
+    assert [each for each in sent_directly if b"LOCK.ACQUIRE" in each and b"first" not in each]

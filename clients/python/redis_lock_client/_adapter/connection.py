@@ -126,10 +126,10 @@ class Connection(ABC):
     async def is_stale(self) -> bool:
         """Whether the server has closed this idle connection."""
         try:
-            if await self.poll(0) is not None:
-                return True
-            # An event loop that was blocked has not read the end of the stream yet.
-            return self.direct is not None and self.direct.has_input()
+            # The socket is quicker to ask, and also knows what a blocked event loop has not read.
+            if self.direct and self.direct.is_usable():
+                return self.direct.has_input()
+            return await self.poll(0) is not None
         except Exception:
             return True
 

@@ -1,20 +1,18 @@
 """Lets a caller send a request over an idle connection and read the reply, without a worker.
 
 Handing a request to a worker and back takes longer than a round trip to a nearby server. Only
-integers, nil and OK are read this way. The Redis library is bypassed for three reasons: it would
+integer and nil replies are read this way. The Redis library is bypassed for three reasons: it would
 mistake a signal handler's `TimeoutError` for its own, disconnect when the caller's task is
 cancelled, and wait for the rest of a reply beyond the caller's deadline.
 """
 
 import asyncio
 import select
-import socket
 import sys
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Any
 
-from .._protocol.commands import Command, is_guard, pack
 from .._protocol.constants import ATTEMPT_TIMEOUT
 from .._runtime.base import EXCHANGE_STEPS, Runtime
 from .library import Library
@@ -24,8 +22,8 @@ from .wrappers import sends_unseen
 # a blocked thread.
 DIRECT_WAIT = 0.05
 READ_SIZE = 256
-# The second nil is that of RESP3, which a connection class or a connect callback can choose.
-CONSTANTS = {b"$-1\r\n": None, b"_\r\n": None, b"+OK\r\n": b"OK"}
+# In RESP2, and in the RESP3 that a connection class or a connect callback can choose.
+NILS = (b"$-1\r\n", b"_\r\n")
 # Passed instead of a reply if a worker has to read that reply with `Direct.finish`.
 UNREAD = object()
 
@@ -42,11 +40,7 @@ class Direct(ABC):
         """Whether the socket has unread data, or the server has closed it."""
 
     @abstractmethod
-    def can_guard(self) -> bool:
-        """Whether a guarded write, which is never repeated, may be sent now."""
-
-    @abstractmethod
-    def ask(self, command: Command, seconds: float, on_reply: Callable[[object], None]) -> None:
+    def ask(self, packed: bytes, seconds: float, on_reply: Callable[[object], None]) -> None:
         """Sends a request, and passes its reply to `on_reply`. Blocks for at most `seconds`.
 
         If the reply is `UNREAD`, or this method raises, `finish` must be called next.
@@ -77,9 +71,6 @@ class DirectSocket(Direct):
         # The bytes of the reply so far, or the socket's error. None means that a signal may have
         # interrupted a send or read, so that the stream's state is unknown.
         self._received: bytes | OSError | None = None
-        # A guarded command can have any reply. One that only the library can parse stays in the
-        # socket.
-        self._peeks = False
 
     @staticmethod
     def suits(raw: Any) -> bool:
@@ -95,24 +86,19 @@ class DirectSocket(Direct):
     def has_input(self) -> bool:
         return bool(self._poller.poll(0))
 
-    def can_guard(self) -> bool:
-        # A TLS socket cannot peek.
-        return type(self._socket).__module__ == "socket" and not self.has_input()
-
-    def ask(self, command: Command, seconds: float, on_reply: Callable[[object], None]) -> None:
+    def ask(self, packed: bytes, seconds: float, on_reply: Callable[[object], None]) -> None:
         if self._blocks:
             self._blocks = False
             self._socket.settimeout(0)
-        self._peeks = is_guard(command)
         try:
-            self._socket.sendall(pack(command))
+            self._socket.sendall(packed)
             self._received = b""
             self._poller.poll(min(seconds, DIRECT_WAIT) * 1000)
             # Read even if the poll timed out, because the reply may have arrived while this thread
             # was not running.
             self._received = None
             try:
-                line = self._peek() if self._peeks else self._socket.recv(READ_SIZE)
+                line = self._socket.recv(READ_SIZE)
             except self._not_yet:
                 line = b""
         except OSError as error:
@@ -122,7 +108,7 @@ class DirectSocket(Direct):
                 raise
             self._received, reply = error, UNREAD
         else:
-            if (reply := _short_reply(line)) is UNREAD:
+            if (reply := _number_or_nil(line)) is UNREAD:
                 self._received = line
         on_reply(reply)
 
@@ -134,8 +120,6 @@ class DirectSocket(Direct):
             if isinstance(line, OSError):
                 raise line
             self._socket.settimeout(ATTEMPT_TIMEOUT - DIRECT_WAIT)
-            if self._peeks:
-                return self._read_with_library()
             while not line.endswith(b"\r\n"):
                 if not (rest := self._socket.recv(READ_SIZE)):
                     raise self._library.unreachable("Connection closed by server.")
@@ -153,21 +137,8 @@ class DirectSocket(Direct):
             self._socket.settimeout(ATTEMPT_TIMEOUT)
             self._blocks = True
 
-    def _peek(self) -> bytes:
-        """Takes the reply from the socket only if it is a short one."""
-        line = self._socket.recv(READ_SIZE, socket.MSG_PEEK)
-        return b"" if _short_reply(line) is UNREAD else self._socket.recv(len(line))
-
-    def _read_with_library(self) -> object:
-        try:
-            return self._raw.read_response()
-        except self._library.errors.ResponseError as error:
-            return error.with_traceback(None)
-        finally:
-            self.give_back()
-
     def _decode(self, line: bytes) -> object:
-        if (reply := _short_reply(line)) is not UNREAD:
+        if (reply := _number_or_nil(line)) is not UNREAD:
             return reply
         if line[:1] != b"-":
             raise self._library.errors.InvalidResponse(f"unexpected reply: {line!r}")
@@ -213,21 +184,16 @@ class DirectStream(Direct):
         )
 
     def has_input(self) -> bool:
-        # Without `poll`, only the event loop can tell.
+        # Without `poll`, only the event loop can tell, and `is_usable` has asked that.
         if not hasattr(select, "poll"):
             return False
         poller = select.poll()
         poller.register(self._transport.get_extra_info("socket"), select.POLLIN)
         return bool(poller.poll(0))
 
-    def can_guard(self) -> bool:
-        # The writes and the release that tasks start in one turn of the loop keep their order only
-        # in a worker's pipeline.
-        return False
-
-    def ask(self, command: Command, seconds: float, on_reply: Callable[[object], None]) -> None:
+    def ask(self, packed: bytes, seconds: float, on_reply: Callable[[object], None]) -> None:
         self._tap.on_reply = on_reply
-        self._transport.write(pack(command))
+        self._transport.write(packed)
         # Requests share one timer, to save time. When it fires, a worker takes over whichever
         # request is pending.
         if not self._has_timer:
@@ -251,7 +217,9 @@ class DirectStream(Direct):
 
 
 class _Tap(asyncio.Protocol):
-    """Intercepts the short reply that a caller awaits, and passes all other data to the library."""
+    """Intercepts the integer or nil reply that a caller awaits, and passes all other data to the
+    library.
+    """
 
     def __init__(self, stream: asyncio.Protocol) -> None:
         self.on_reply: Callable[[object], None] | None = None
@@ -263,7 +231,7 @@ class _Tap(asyncio.Protocol):
             on_reply(reply)
 
     def data_received(self, data: bytes) -> None:
-        reply = _short_reply(data) if self.on_reply else UNREAD
+        reply = _number_or_nil(data) if self.on_reply else UNREAD
         if reply is UNREAD:
             self._stream.data_received(data)
         self.tell(reply)
@@ -283,8 +251,8 @@ class _Tap(asyncio.Protocol):
         self._stream.resume_writing()
 
 
-def _short_reply(line: bytes) -> object:
-    """Decodes an integer, nil or OK.
+def _number_or_nil(line: bytes) -> object:
+    """Decodes an integer or nil reply.
 
     Returns `UNREAD` for any other reply, and for an incomplete one.
     """
@@ -293,4 +261,4 @@ def _short_reply(line: bytes) -> object:
         return 1
     if line[:1] == b":" and line[-2:] == b"\r\n" and line[1:-2].removeprefix(b"-").isdigit():
         return int(line[1:])
-    return CONSTANTS.get(line, UNREAD)
+    return None if line in NILS else UNREAD

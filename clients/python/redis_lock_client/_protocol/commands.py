@@ -15,8 +15,8 @@ Command = tuple[bytes | str | int, ...]
 WITHDRAW: Command = (b"QUEUE", 0)
 
 SIMPLE = frozenset({"LOCK.ACQUIRE", "LOCK.RELEASE"})
-# If a request's key, owner and data have at most this many bytes, an idle socket accepts it without
-# blocking.
+# If the key and the owner together have at most this many bytes, an idle socket accepts the request
+# without blocking.
 SHORT = 2048
 
 # The encodings of one argument, and of the two commands of a free lock.
@@ -49,19 +49,8 @@ def is_simple(command: Command) -> bool:
     return command[0] in SIMPLE and len(command[1]) + len(command[2]) <= SHORT  # type: ignore[arg-type]
 
 
-def is_short_guard(command: Command) -> bool:
-    """Whether a command is a guarded write that suits `pack` and the direct path."""
-    # Count each word's frame too, since a command can have many empty ones.
-    sizes = (len(word) + len(_WORD) for word in command if isinstance(word, bytes))
-    return is_guard(command) and sum(sizes) <= SHORT
-
-
-def is_guard(command: Command) -> bool:
-    return command[0] == "LOCK.GUARD"
-
-
 def pack(command: tuple[Any, ...]) -> bytes:
-    """Encodes a command for which `is_simple` or `is_short_guard` holds.
+    """Encodes a command for which `is_simple` holds.
 
     This is several times as fast as the libraries' encoders.
     """

@@ -9,7 +9,7 @@ from .._adapter.borrowed import BorrowedClient
 from .._adapter.connection import Connection
 from .._adapter.direct import UNREAD, Direct
 from .._adapter.topology import Address, Sender, Topology
-from .._protocol.commands import is_guard
+from .._protocol.commands import pack
 from .._protocol.constants import IN_FLIGHT
 from .._protocol.request import Priority, Request
 from .._runtime.base import Runtime
@@ -129,18 +129,13 @@ class Lane:
                 # If a signal arrives before the loan is recorded, the connection is merely dropped,
                 # which closes it.
                 connection, last_use = self._idle.pop()
-                if (
-                    now >= until
-                    or not (direct := connection.direct)
-                    or not direct.is_usable()
-                    or (request.is_single and is_guard(request.command) and not direct.can_guard())
-                ):
+                if now >= until or not (direct := connection.direct) or not direct.is_usable():
                     self._idle.append((connection, last_use))
                     return False
                 loan = Loan(request, connection, direct, self._epoch)
                 self._loans.append(loan)
                 request.sent = now
-            direct.ask(request.command, until - now, partial(self._end_loan, loan))
+            direct.ask(pack(request.command), until - now, partial(self._end_loan, loan))
         except BaseException:
             self._leave(loan)
             raise

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Hashable, Mapping
 
 from .._adapter.borrowed import BorrowedClient
 from .._adapter.topology import Address, Topology
-from .._protocol.commands import is_short_guard, is_simple
+from .._protocol.commands import is_simple
 from .._protocol.constants import (
     CONNECTIONS,
     LOOKUP_INTERVAL,
@@ -105,8 +105,7 @@ class Transport:
         if not borrowed or not borrowed.needs_callers_thread:
             address = None if borrowed else self._topology.address_of(request.holder.key)
             lane = self._usual_lanes.get((address, request.priority))
-            suits = is_simple(request.command) or is_short_guard(request.command)
-            if not lane or not suits or not lane.send_directly(request, until):
+            if not lane or not is_simple(request.command) or not lane.send_directly(request, until):
                 self.send(request)
             # If no worker can start, drain even when the reply has arrived, because other requests
             # may be waiting for its connection.
