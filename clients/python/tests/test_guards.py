@@ -2,16 +2,19 @@
 
 import asyncio
 import contextlib
+import socket
+import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import redis
 import redis.asyncio
+from streams import streamed_client
 from warm_up import open_one_connection
 
 from redis_lock_client import AsyncLock, Lock, LockLost
 from redis_lock_client._adapter.connection import Connection
-from redis_lock_client._adapter.direct import DirectSocket
+from redis_lock_client._adapter.direct import DirectSocket, _has_hung_up
 from redis_lock_client._transport.lane import Lane
 from testkit import wait_until
 from testkit.proxy import Proxy
@@ -56,6 +59,30 @@ def test_a_write_notices_a_closed_connection_before_the_event_loop_does(server, 
             assert await guard("INCR", "n") == 2
 
     asyncio.run(main())
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs POLLRDHUP")
+def test_a_pushed_message_is_not_taken_for_a_closed_connection():
+    ours, servers = socket.socketpair()
+    with ours, servers:
+        servers.sendall(b">1\r\n+invalidate\r\n")
+        assert not _has_hung_up(ours)
+        servers.shutdown(socket.SHUT_WR)
+        assert _has_hung_up(ours)
+
+
+def test_a_transport_without_a_socket_keeps_its_connection():
+    def on_command(stream, _, reply):
+        streams.add(stream)
+        reply.set_result(1)
+
+    async def main():
+        async with AsyncLock(streamed_client(on_command, is_direct=True), "k") as lock:
+            assert await lock.guard("INCR", "n") == 1
+
+    streams = set()
+    asyncio.run(main())
+    assert len(streams) == 1
 
 
 @kinds

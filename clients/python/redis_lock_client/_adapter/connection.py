@@ -128,7 +128,7 @@ class Connection(ABC):
         try:
             # The socket is quicker to ask, and also knows what a blocked event loop has not read.
             if self.direct and self.direct.is_usable():
-                return self.direct.has_input()
+                return self.direct.is_closed()
             return await self.poll(0) is not None
         except Exception:
             return True

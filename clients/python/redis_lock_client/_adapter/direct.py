@@ -36,8 +36,8 @@ class Direct(ABC):
         """
 
     @abstractmethod
-    def has_input(self) -> bool:
-        """Whether the socket has unread data, or the server has closed it."""
+    def is_closed(self) -> bool:
+        """Whether the server has closed the socket."""
 
     @abstractmethod
     def ask(self, packed: bytes, seconds: float, on_reply: Callable[[object], None]) -> None:
@@ -83,8 +83,8 @@ class DirectSocket(Direct):
     def is_usable(self) -> bool:
         return self._raw._sock is self._socket and sends_unseen(self._library, self._raw)
 
-    def has_input(self) -> bool:
-        return bool(self._poller.poll(0))
+    def is_closed(self) -> bool:
+        return _has_hung_up(self._socket)
 
     def ask(self, packed: bytes, seconds: float, on_reply: Callable[[object], None]) -> None:
         if self._blocks:
@@ -183,13 +183,10 @@ class DirectStream(Direct):
             and sends_unseen(self._library, self._raw)
         )
 
-    def has_input(self) -> bool:
-        # Without `poll`, only the event loop can tell, and `is_usable` has asked that.
-        if not hasattr(select, "poll"):
-            return False
-        poller = select.poll()
-        poller.register(self._transport.get_extra_info("socket"), select.POLLIN)
-        return bool(poller.poll(0))
+    def is_closed(self) -> bool:
+        # Without a socket or `poll`, only the event loop can tell, and `is_usable` has asked that.
+        socket = self._transport.get_extra_info("socket")
+        return socket is not None and hasattr(select, "poll") and _has_hung_up(socket)
 
     def ask(self, packed: bytes, seconds: float, on_reply: Callable[[object], None]) -> None:
         self._tap.on_reply = on_reply
@@ -249,6 +246,13 @@ class _Tap(asyncio.Protocol):
 
     def resume_writing(self) -> None:
         self._stream.resume_writing()
+
+
+def _has_hung_up(socket: Any) -> bool:
+    poller = select.poll()
+    # Only Linux tells the end of the stream from a pushed message.
+    poller.register(socket, getattr(select, "POLLRDHUP", select.POLLIN))
+    return bool(poller.poll(0))
 
 
 def _number_or_nil(line: bytes) -> object:
