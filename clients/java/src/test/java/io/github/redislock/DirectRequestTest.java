@@ -141,7 +141,8 @@ class DirectRequestTest {
 
     @ParameterizedTest
     @CsvSource({"2, 2", "3, 1", "20, 1"})
-    void theCallerReleasesTwoKeysItselfAndOfMoreOnlyTheFirst(int count, int callersReleases) {
+    void theCallerReleasesTwoKeysItselfAndOfMoreOnlyTheFirst(int count, int callersReleases)
+            throws Exception {
         connect();
         List<String> keys = IntStream.range(0, count).mapToObj(number -> "k" + number).toList();
         RedisMultiLock several = locks.getMultiLock(keys);
