@@ -31,7 +31,8 @@ fn expire(server: &Server) {
 
 on_every_server! {
     fn waiting_for_expiry_uses_one_system_timer_that_unload_closes(flavour) {
-        let server = Server::start(flavour);
+        // Marking a new replica uses the timer too.
+        let server = Server::build(flavour).without_follower().start();
         for _ in 0..2 {
             take(&server);
             assert_eq!(server.timers(), [], "nobody waits yet");
