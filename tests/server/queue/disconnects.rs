@@ -92,6 +92,8 @@ fn waits(server: &Server, width: u64, rounds: i32) {
     }
     take(server);
     for _ in 0..rounds {
+        // On a busy machine, thousands of TLS handshakes outlast one lease.
+        assert_eq!(server.call(("LOCK.RENEW", "k", "a", LONG)), 1);
         waiting = clients();
         for (number, client) in waiting.iter_mut().enumerate() {
             client.send(("LOCK.ACQUIRE", "k", number, LONG, "BLOCK", 0));
