@@ -270,6 +270,16 @@ on_every_server! {
         }
     }
 
+    fn primary_is_fenced_when_its_first_hello_follows_the_failover(flavour) needs(replicaof, plaintext) {
+        let (old, new) = pair(flavour);
+        // Keeps the hellos away for now, and the demotion for good.
+        ok(&old, "ACL SETUSER default -publish -slaveof -replicaof");
+        let sentinels = Sentinels::watch(flavour, old.port(), &[new.port()]);
+        sentinels.fail_over(old.port());
+        ok(&old, "ACL SETUSER default +publish");
+        wait_for_fence(&old, "the Sentinels name another primary");
+    }
+
     fn primary_that_is_cut_off_is_fenced_until_the_operator_ends_that(flavour) needs(replicaof, plaintext) {
         let site = site(flavour, &[]);
         let primary = &site.primary.server;

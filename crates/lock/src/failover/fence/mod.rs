@@ -141,7 +141,9 @@ impl Fence {
 
     pub(crate) fn on_hello(&mut self, message: &[u8], MonotonicMillis(now): MonotonicMillis) {
         let (is_open, is_whole) = (self.is_open(), self.has_all_replicas());
-        self.sentinels.on_hello(message, is_open, is_whole, now);
+        let has_loss = self.replicas.loss.is_some();
+        self.sentinels
+            .on_hello(message, is_open, is_whole, has_loss, now);
     }
 
     /// A Sentinel that has promoted a replica connects anew as it tells its clients, but says hello only a round later.

@@ -32,12 +32,13 @@ impl Sentinels {
         self.known.count > 0
     }
 
-    /// `is_open` and `has_all_replicas` are what the fence found at its last turn.
+    /// The three flags are what the fence found at its last turn.
     pub(super) fn on_hello(
         &mut self,
         message: &[u8],
         is_open: bool,
         has_all_replicas: bool,
+        has_lost_replica: bool,
         now: u64,
     ) {
         let Some(hello) = Hello::parse(message).filter(|hello| self.hearing.record(hello)) else {
@@ -54,7 +55,12 @@ impl Sentinels {
         let is_own = (self.claims_until)
             .is_some_and(|until| now < until + late_ms || !SafetyRule::BriefClaim.is_enforced());
         if self.term.is_none() && is_open {
-            self.term = Some(hello.epoch);
+            // Even the first hello can tell of the lost replica's promotion. Only epoch 0 rules that out.
+            let may_be_successors = has_lost_replica
+                && !has_all_replicas
+                && !is_own
+                && SafetyRule::FirstEpoch.is_enforced();
+            self.term = Some(if may_be_successors { 0 } else { hello.epoch });
         } else if Some(hello.epoch) > self.term && is_own {
             (self.term, self.claims_until) = (Some(hello.epoch), None);
         }

@@ -59,6 +59,8 @@ pub(super) enum Violation {
 pub(super) enum Layout {
     /// One replica under Sentinel.
     Pair,
+    /// Like `Pair`, but the Sentinels have not started yet.
+    Unwatched,
     Trio,
     /// One replica in a cluster, whose other primaries are where the Sentinels would be.
     Cluster,

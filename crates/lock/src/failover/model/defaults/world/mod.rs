@@ -50,6 +50,9 @@ impl World {
             ttls: [TTL; 2],
             holder: None,
         };
+        if layout == Layout::Unwatched {
+            world.is_running.fill(false);
+        }
         world.start(0, None);
         for at in 1..if layout == Layout::Trio { 3 } else { 2 } {
             world.start(at, Some(0));
