@@ -315,7 +315,10 @@ on_servers! {
         assert!(primary.info_number("lock", "lock_quiet_ms") > 50_000);
         site.primary.network.heal();
         eventually("the fence to end", || primary.log().contains("it was fenced, and another primary may have granted"));
-        assert_eq!(primary.call("LOCK.RENEW held a 600000"), 1);
+        assert_eq!(primary.call("LOCK.RENEW held a 60000"), 1);
+        // The hellos can be back before the replica, whose loss bars long leases for seconds.
+        eventually("a long renewal", || primary.call("LOCK.RENEW held a 600000") == 1);
+        assert!(is_paused(primary));
     }
 
     fn restarted_primary_serves_once_the_sentinels_confirm_its_term(flavour) needs(replicaof, plaintext) {
