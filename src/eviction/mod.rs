@@ -9,7 +9,7 @@ pub(crate) use held_keys::HeldKeys;
 use crate::clock::monotonic_clock;
 use lock::time::MonotonicMillis;
 use module_api::Context;
-use std::cell::RefCell;
+use std::cell::{LazyCell, RefCell};
 use std::mem;
 use std::rc::Rc;
 
@@ -19,8 +19,8 @@ pub(crate) struct EvictionMonitor {
     can_evict_locks: bool,
     /// Whether the server can evict keys, and chooses them by LRU or LFU.
     evicts_by_use: bool,
-    /// Shared with each `ServerKeyspace`.
-    held_keys: Rc<RefCell<HeldKeys>>,
+    /// Shared with each `ServerKeyspace`. Lazy, because the default state must own no memory.
+    held_keys: LazyCell<Rc<RefCell<HeldKeys>>>,
     last_logged: Option<MonotonicMillis>,
 }
 
