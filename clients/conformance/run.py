@@ -230,7 +230,7 @@ def main():
     report = Report()
 
     def build(version):
-        script = version.build
+        script = version.long_build if options.long and version.long_build else version.build
         if options.sample:
             # The gate's tests have no network.
             script += f"\n{version.prepare_tests}"

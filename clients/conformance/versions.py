@@ -34,6 +34,8 @@ class Version:
     # A program that scripts/install-deps does not provide.
     needs: str | None
     build: str
+    # Unless empty, the long run's replacement for `build`.
+    long_build: str
     driver: str
     # Unless empty, a driver that saves what makes the later ones start sooner.
     training: str
@@ -129,6 +131,7 @@ def read_versions(path: Path) -> list[Version]:
             extent=Extent[row.get("extent", "sample" if name == NEWEST else "long").upper()],
             needs=row.get("needs"),
             build=row.get("build", package["build"]),
+            long_build=row.get("long_build", ""),
             driver=row.get("driver", package["driver"]),
             training=package.get("training", ""),
             prepare_tests=row.get(
