@@ -263,10 +263,13 @@ fn message_flood_is_read_over_several_event_loop_iterations() {
     let mut read = play.link.take_messages().len();
     assert!(read < all, "{read} of {all}");
     assert!(play.link.next_wakeup() < Some(play.now));
-    play.turn_until("rest", |play| {
-        read += play.link.take_messages().len();
-        (read == all).then_some(())
-    });
+    // Parsing it all takes seconds in a debug build, so each batch has its own deadline.
+    while read < all {
+        read += play.turn_until("rest", |play| {
+            Some(play.link.take_messages().len()).filter(|&count| count > 0)
+        });
+    }
+    assert_eq!(read, all);
 }
 
 #[test]
