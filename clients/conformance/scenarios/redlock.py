@@ -22,6 +22,7 @@ from .steps import (
     pass_on_in_order,
     prefix_of,
     wait_for_call,
+    warm_application,
     warm_driver,
     within,
 )
@@ -33,6 +34,7 @@ def waiting_takes_one_connection_and_delays_nothing(trial):
     prefix = prefix_of(trial)
     del quorum.entries[1]
     driver = warm_driver(trial, quorum, prefix=prefix)
+    warm_application(driver)
     lock = hold(driver, "k", ttl=LONG_MS)
     assert quorum.lock(prefix + "k")["token"] == lock.token()
     # Each waits for longer than its ttl, and than its Redis client's timeout.

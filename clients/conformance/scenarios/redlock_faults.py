@@ -21,6 +21,7 @@ from .steps import (
     hold,
     pass_on,
     sleep_until,
+    warm_application,
     warm_driver,
     within,
 )
@@ -137,6 +138,7 @@ def probes_of_a_silent_node_delay_nothing(trial):
     quorum = Quorum(trial, settings=("--quorum.node-timeout", 500))
     del quorum.entries[1]
     driver = warm_driver(trial, quorum)
+    warm_application(driver)
     keys, requests = wait_for_many_keys(quorum, driver)
     lock = hold(driver, "held", ttl=6000)
     quorum.nodes[0].freeze()

@@ -59,6 +59,11 @@ def warm_driver(trial, server, **options):
     return driver
 
 
+def warm_application(driver):
+    """The same for the application's own commands, which take another path than the locks."""
+    driver.send("get", key="x").ok()
+
+
 def occupy(server, key):
     assert server.call("LOCK.ACQUIRE", key, "runner", FOR_EVER_MS)
 
