@@ -13,13 +13,14 @@ sentinel:
   # The server's hook can take 60 seconds.
   terminationGracePeriodSeconds: 75
   # The pod's Sentinel stays until its server has stopped, since the failover needs it.
+  # A failover also kills connections, so only a refused one means that the server has stopped.
   lifecycleHooks:
     preStop:
       exec:
         command:
           - sh
           - -c
-          - while redis-cli -p 6379 PING; do sleep 1; done
+          - until redis-cli -p 6379 PING 2>&1 | grep -q refused; do sleep 1; done
 
 replica:
   # At the best-effort level, 2 is enough for rollouts. Replacing a crashed primary needs three Sentinels.

@@ -4,6 +4,7 @@ import argparse
 import contextlib
 import os
 import re
+import socket
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,7 +12,7 @@ from pathlib import Path
 from support import deployed
 
 from testkit import ROOT, TIMEOUT_S, wait_until
-from testkit.deployments import Installed, Monitored
+from testkit.deployments import Monitored
 
 VALUES = (ROOT / "packaging/kubernetes/sentinel.yaml").read_text()
 PASSWORD = "a&b$c"
@@ -38,14 +39,14 @@ class TwoPodsAtTheDefaults(Pods):
 
 @contextlib.contextmanager
 def pre_stop(
-    section: str, program: Path, server: Installed, login: dict[str, str]
+    section: str, program: Path, port: int, log: Path, login: dict[str, str]
 ) -> Iterator[subprocess.Popen[bytes]]:
-    """Runs the section's command, with this server's port and paths."""
+    """Runs the section's command, with this port and these paths."""
     found = re.search(rf"^{section}:.*? - -c\n +- (.*?)\n(?! {{12}})", VALUES, re.M | re.S)
     assert found
-    script = " ".join(found[1].split()).replace("6379", str(server.port))
+    script = " ".join(found[1].split()).replace("6379", str(port))
     script = script.replace("/modules/redis-lock", str(program))
-    script = script.replace("/proc/1/fd/1", str(server.home / "hook.log"))
+    script = script.replace("/proc/1/fd/1", str(log))
     environment = {"PATH": os.environ["PATH"], **login}
     with subprocess.Popen(["sh", "-c", script], env=environment, stdout=subprocess.DEVNULL) as hook:
         try:
@@ -57,12 +58,13 @@ def pre_stop(
 def replace_pod(program: Path, shard: Pods, number: int, login: dict[str, str]) -> None:
     """The kubelet runs both hooks at once, and stops each container when its hook has ended."""
     server, sentinel = shard.servers[number], shard.sentinels[number]
+    log_file = server.home / "hook.log"
     with (
-        pre_stop("sentinel", program, server, login) as sentinel_hook,
-        pre_stop("replica", program, server, login) as server_hook,
+        pre_stop("sentinel", program, server.port, log_file, login) as sentinel_hook,
+        pre_stop("replica", program, server.port, log_file, login) as server_hook,
     ):
         server_hook.wait(TIMEOUT_S)
-        log = (server.home / "hook.log").read_text()
+        log = log_file.read_text()
         assert log, "the hook's output must reach the log"
         assert server.call("ROLE")[0] == b"slave", log
         assert sentinel_hook.poll() is None, "the Sentinel must outlast its server"
@@ -76,6 +78,19 @@ def replace_pod(program: Path, shard: Pods, number: int, login: dict[str, str]) 
         "the append-only file is written",
         lambda: server.info("persistence")["aof_rewrite_in_progress"] == "0",
     )
+
+
+def sentinel_outlasts_closed_connections(options: argparse.Namespace, _flavour: str) -> None:
+    """A failover kills the clients of the old primary, among which can be the hook's `PING`."""
+    # A real server cannot be made to kill just that connection before it answers.
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(TIMEOUT_S)
+        port = listener.getsockname()[1]
+        with pre_stop("sentinel", options.program, port, Path(os.devnull), {}) as hook:
+            for _ in range(3):
+                listener.accept()[0].close()
+            listener.close()
+            assert hook.wait(TIMEOUT_S) == 0
 
 
 def rollout(options: argparse.Namespace, flavour: str, layout: type[Pods]) -> None:

@@ -64,6 +64,7 @@ def cases():
         (refusals.hanging_sentinel, valkey),
         (pods.rollout, redis, pods.Pods),
         (pods.rollout, redis, pods.TwoPodsAtTheDefaults),
+        (pods.sentinel_outlasts_closed_connections, redis),
         (upgrade.restart_nodes_without_persistence, redis),
         (upgrade.upgrade, valkey, Sharded),
         (upgrade.upgrade, oldest, Replicated),
