@@ -17,6 +17,10 @@ def follows(replica, primary):
     )
 
 
+def lists_as_primary(node, name):
+    return re.search(rb"^%b \S+ (myself,)?master" % name, node.call("CLUSTER", "NODES"), re.M)
+
+
 def lead_astray(shard):
     """A replica misses a failover, and hears of it from the old primary alone."""
     old, new, stray, _ = shard.servers
@@ -25,6 +29,9 @@ def lead_astray(shard):
     wait_until("the failover", lambda: is_primary(new) and not is_primary(old))
     name = new.call("CLUSTER", "MYID")
     others = [node for node in shard.processes if node not in (old, stray)]
+    # Before Redis 8.12, a stale message can leave a node with the two as each other's replica,
+    # until the new primary next speaks. The stray's first ping would then make it loop for ever.
+    wait_until("no cycle", lambda: all(lists_as_primary(node, name) for node in (old, *others)))
     for node in others:
         node.freeze()
     stray.start_again()
