@@ -42,7 +42,7 @@ def pass_round(drivers, key, **options):
 @scenario(together=True)
 def through_every_language(trial):
     server = trial.server()
-    drivers = [trial.driver(server, target) for target in trial.targets]
+    drivers = [warm_driver(trial, server, target=target) for target in trial.targets]
     for lease, options in (("r", {}), ("f", {"renew": False}), ("r", {"shared": True})):
         lock, handle = pass_round(drivers, KEY, **options)
         names = {"key": KEY.encode().hex(), "owner": owner_of(server, KEY).encode().hex()}
@@ -62,7 +62,7 @@ def through_every_language(trial):
 @scenario(together=True)
 def through_every_language_over_a_quorum(trial):
     quorum = Quorum(trial)
-    drivers = [trial.driver(quorum, target) for target in trial.targets]
+    drivers = [warm_driver(trial, quorum, target=target) for target in trial.targets]
     lock, handle = pass_round(drivers, KEY)
     assert handle.startswith("lock1.q.r."), handle
     assert lock.release()
